@@ -4,10 +4,12 @@ import { configureTextEncoding } from "@bufbuild/protobuf/wire";
 import { byteText, byteTextToBytes, milliseconds } from "../../base/go/go-formats.js";
 import { tokenPasswords } from "../../base/token-passwords.js";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../client/index.js";
+import { splitEndpoints } from "../../client/transport/endpoint-urls.js";
 import { errorText, markDialError } from "../error-text.js";
+import type { HttpTarget } from "../members/http-pages.js";
 import { OperationError } from "../operation-error.js";
 import { checkCertificateFiles } from "./certificate-files.js";
-import { type ConnectionFlags, discoverEndpoints, namedEndpoints, usesTls, withScheme } from "./endpoints.js";
+import { type ConnectionFlags, discoverEndpoints, usesTls, withScheme } from "./endpoints.js";
 import { tlsOptions } from "./tls-options.js";
 
 /** Everything needed to create clients. */
@@ -53,8 +55,7 @@ export async function openConnection(
   interaction: UserInteraction = nonInteractive,
 ): Promise<Connection> {
   const discovered = await discoverEndpoints(flags, interaction.notify);
-  const named = namedEndpoints(flags);
-  const endpoints = discovered.length > 0 ? discovered : named;
+  const endpoints = discovered.length > 0 ? discovered : splitEndpoints(flags.endpoints);
   checkCertificateFiles(flags, given);
   const secure = usesTls(endpoints[0] ?? "", flags);
   const address = (endpoint: string): string => withScheme(endpoint, secure);
@@ -77,6 +78,16 @@ export async function openConnection(
       ? undefined
       : await login(flags, { ...options, endpoints: endpoints.map(address) }, interaction);
   return { endpoints, options: auth === undefined ? options : { ...options, auth }, address };
+}
+
+/** Creates a client for all endpoints of a connection. The caller must close the client. */
+export function createClientFor({ endpoints, options, address }: Connection): EtcdClient {
+  return createClient({ ...options, endpoints: endpoints.map(address) });
+}
+
+/** Returns the HTTP URL and TLS options of an endpoint. */
+export function httpTarget({ options, address }: Connection, endpoint: string): HttpTarget {
+  return { url: address(endpoint), tls: options.tls ?? {} };
 }
 
 const megabyte = 1024 * 1024;

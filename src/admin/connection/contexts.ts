@@ -57,9 +57,13 @@ function parseOrEmpty(text: string | undefined, path: string): Contexts {
   return text === undefined ? { contexts: {} } : parseContexts(text, path);
 }
 
+export function findContext(name: string, { contexts }: Contexts): Context | undefined {
+  return Object.hasOwn(contexts, name) ? contexts[name] : undefined;
+}
+
 /** Returns the named context. If it does not exist, throws an OperationError that lists the existing contexts. */
 export function getContext(name: string, { contexts }: Contexts): Context {
-  const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
+  const found = findContext(name, { contexts });
   if (found !== undefined) return found;
   const names = Object.keys(contexts).toSorted();
   const known =

@@ -31,7 +31,7 @@ export interface ConnectionFlags {
 
 /** Returns each endpoint of `--endpoints` in two forms: as the user wrote it, and as the URL that the client connects to. */
 export function endpointUrls(flags: ConnectionFlags): readonly { readonly endpoint: string; readonly url: string }[] {
-  const named = namedEndpoints(flags);
+  const named = splitEndpoints(flags.endpoints);
   const secure = usesTls(named[0] ?? "", flags);
   return named.map((endpoint) => ({ endpoint, url: withScheme(endpoint, secure) }));
 }
@@ -48,10 +48,6 @@ export function checkEndpoints(flags: ConnectionFlags): void {
       throw new OperationError("argument", `--endpoints ${endpoint}: ${error.why}`);
     }
   }
-}
-
-export function namedEndpoints(flags: ConnectionFlags): readonly string[] {
-  return splitEndpoints(flags.endpoints);
 }
 
 /** Whether connecting would print something: a password prompt, or a warning about ignored insecure endpoints from DNS. */

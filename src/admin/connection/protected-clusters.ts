@@ -7,7 +7,7 @@
 import { hexId } from "../../base/text/format-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
-import type { Context, Contexts } from "./contexts.js";
+import { type Context, type Contexts, findContext } from "./contexts.js";
 import { areAnyProtected, protectedClustersFile, readPrivateFile, updatePrivateFile } from "./private-files.js";
 
 /** The identity that a cluster reports. */
@@ -52,24 +52,23 @@ export async function rememberCluster(
   identity: Identity = {},
 ): Promise<void> {
   if (context?.protected !== true && !areAnyProtected()) return;
-  await updatePrivateFile(protectedClustersFile(), (text) => {
-    const { [name]: _, ...others } = parseClusters(text);
-    const clusters =
-      context?.protected === true ? { ...others, [name]: { endpoints: context.endpoints, ...identity } } : others;
-    return serializeClusters(clusters);
+  await changeClusters((clusters) => {
+    const { [name]: _, ...others } = clusters;
+    return context?.protected === true ? { ...others, [name]: { endpoints: context.endpoints, ...identity } } : others;
   });
 }
 
 export async function renameCluster(from: string, to: string): Promise<void> {
   if (!areAnyProtected()) return;
-  await updatePrivateFile(protectedClustersFile(), (text) => {
-    const { [from]: cluster, ...others } = parseClusters(text);
-    return serializeClusters(cluster === undefined ? others : { ...others, [to]: cluster });
-  });
+  await changeClusters(({ [from]: cluster, ...others }) =>
+    cluster === undefined ? others : { ...others, [to]: cluster },
+  );
 }
 
-function serializeClusters(clusters: ProtectedClusters): string {
-  return `${JSON.stringify({ clusters }, undefined, 2)}\n`;
+function changeClusters(change: (clusters: ProtectedClusters) => ProtectedClusters): Promise<void> {
+  return updatePrivateFile(protectedClustersFile(), (text) => {
+    return `${JSON.stringify({ clusters: change(parseClusters(text)) }, undefined, 2)}\n`;
+  });
 }
 
 /** Whether the context's cluster is recorded but its identity is still unknown. */
@@ -99,7 +98,7 @@ export async function findProtectedContexts(
 ): Promise<readonly string[]> {
   const clusters = Object.entries(parseClusters(readPrivateFile(protectedClustersFile()))).filter(
     ([name, { endpoints: known }]) => {
-      const context = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
+      const context = findContext(name, { contexts });
       return context?.protected === true && isSame(context.endpoints, known);
     },
   );

@@ -4,7 +4,7 @@
  */
 
 import type { Config } from "@oclif/core/config";
-import { openConnection } from "../../admin/connection/connection.js";
+import { type Connection, createClientFor, httpTarget, openConnection } from "../../admin/connection/connection.js";
 import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js";
 import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
 import { diagnoseEndpoint } from "../../admin/members/endpoint-probe.js";
@@ -14,7 +14,7 @@ import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-m
 import { memberName } from "../../admin/members/member-name.js";
 import { tryFetch } from "../../admin/members/member-reachability.js";
 import { describeShortage } from "../../base/files/disk-shortage.js";
-import { createClient, type RawClient } from "../../client/index.js";
+import type { RawClient } from "../../client/index.js";
 import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
 import { resolveSettings } from "../session/resolve-settings.js";
@@ -95,10 +95,9 @@ async function httpTargets({
   // If the connection flags are invalid, the command has already reported that error, so ignore it here.
   const connection = await openConnection(anonymous, given).catch(() => undefined);
   if (connection === undefined) return [];
-  const { endpoints, options, address } = connection;
-  return endpoints
+  return connection.endpoints
     .slice(0, endpointCountMax)
-    .map((endpoint) => [endpoint, { url: address(endpoint), tls: options.tls ?? {} }]);
+    .map((endpoint) => [endpoint, httpTarget(connection, endpoint)]);
 }
 
 /** Returns a sentence for each endpoint whose member is paused for lack of disk space. */
@@ -150,12 +149,12 @@ export interface FullDisks {
 
 /** Finds the members whose disks are nearly full. Returns undefined if the member list is unavailable. */
 export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> {
-  return tryQuery(line, async (raw, firstCallMs, httpTarget) => {
+  return tryQuery(line, async (raw, firstCallMs, connection) => {
     const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs: firstCallMs });
     const reports = await Promise.all(
       members.flatMap((member) =>
         member.clientURLs.slice(0, 1).map(async (url) => {
-          const target = httpTarget(url);
+          const target = httpTarget(connection, url);
           const [status, { metrics }] = await Promise.all([
             tryFetch(
               raw.maintenance.status(
@@ -188,14 +187,14 @@ export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> 
  */
 async function tryQuery<T>(
   line: FailedLine,
-  query: (raw: RawClient, firstCallMs: number, httpTarget: (endpoint: string) => HttpTarget) => Promise<T>,
+  query: (raw: RawClient, firstCallMs: number, connection: Connection) => Promise<T>,
 ): Promise<T | undefined> {
   if (!line.hasTarget || needsTerminal(line.values)) return undefined;
   try {
-    const { endpoints, options, address } = await openConnection(line.values, line.given);
-    await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-    const firstCallMs = await withLookupTime(timeoutMs, endpoints.map(address));
-    return await query(client.raw, firstCallMs, (endpoint) => ({ url: address(endpoint), tls: options.tls ?? {} }));
+    const connection = await openConnection(line.values, line.given);
+    await using client = createClientFor(connection);
+    const firstCallMs = await withLookupTime(timeoutMs, connection.endpoints.map(connection.address));
+    return await query(client.raw, firstCallMs, connection);
   } catch {
     return undefined;
   }

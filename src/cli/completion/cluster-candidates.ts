@@ -6,14 +6,14 @@
  * example, if `con` is typed, the level of `config/web/port` is `config/`.
  */
 
-import { type Connection, openConnection } from "../../admin/connection/connection.js";
+import { type Connection, createClientFor, openConnection } from "../../admin/connection/connection.js";
 import { needsTerminal } from "../../admin/connection/endpoints.js";
 import { trustService } from "../../admin/credentials/trust-calls.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { isOpenEnd, keyBytesAfter, prefixEnd } from "../../base/keys/keys.js";
 import { hexId, leaseId } from "../../base/text/format-numbers.js";
-import { createClient, type EtcdClient, type RawClient } from "../../client/index.js";
+import type { RawClient } from "../../client/index.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 import { currentShellState } from "../session/shell-state.js";
@@ -46,10 +46,9 @@ export async function fetchCandidates(query: CandidateQuery): Promise<CandidateL
       : openConnection(values, given);
   };
   const connection = await (shell?.connection(values, open) ?? open());
-  const { endpoints, options, address } = connection;
-  const create = (): EtcdClient => createClient({ ...options, endpoints: endpoints.map(address) });
-  if (shell !== undefined) return sources[source](shell.client(connection, create).raw, partial, { timeoutMs });
-  await using client = create();
+  if (shell !== undefined)
+    return sources[source](shell.client(connection, createClientFor).raw, partial, { timeoutMs });
+  await using client = createClientFor(connection);
   return await sources[source](client.raw, partial, { timeoutMs });
 }
 

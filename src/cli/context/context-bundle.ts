@@ -1,6 +1,6 @@
 /** Builds a context (a saved connection) from a client bundle, for `context add --from` and `context set --from`. */
 import { setTimeout as delay } from "node:timers/promises";
-import { type Context, type Contexts, readContexts } from "../../admin/connection/contexts.js";
+import { type Context, type Contexts, findContext, readContexts } from "../../admin/connection/contexts.js";
 import {
   bundleIn,
   certificateFacts,
@@ -84,19 +84,19 @@ const probeTimeoutMs = 3_000;
 const joinWaitMs = 5_000;
 
 async function probeCluster(context: Context, findsEndpoints: boolean): Promise<Probe> {
-  const { openConnection } = await import("../../admin/connection/connection.js");
+  const { createClientFor, openConnection } = await import("../../admin/connection/connection.js");
   const { fetchVoters } = await import("../../admin/credentials/trust-calls.js");
   const { deadlineCause, errorText, withFlagNames } = await import("../../admin/error-text.js");
-  const { createClient, isEtcdError } = await import("../../client/index.js");
-  const { endpoints, options, address } = await openConnection(connectionValues(context), new Map());
-  await using client = createClient({ ...options, endpoints: endpoints.map(address) });
+  const { isEtcdError } = await import("../../client/index.js");
+  const connection = await openConnection(connectionValues(context), new Map());
+  await using client = createClientFor(connection);
   const { withLookupTime } = await import("../../admin/members/host-lookup.js");
-  const timeoutMs = await withLookupTime(probeTimeoutMs, endpoints.map(address));
+  const timeoutMs = await withLookupTime(probeTimeoutMs, connection.endpoints.map(connection.address));
   const fetch = (): ReturnType<typeof fetchVoters> => fetchVoters(client.raw, { timeoutMs });
   try {
     let voters = await fetch();
     // If the cluster advertises none of the bundle's endpoints, they belong to a load balancer or a tunnel.
-    if (!findsEndpoints || !voters.endpoints.some((url) => endpoints.includes(url))) return {};
+    if (!findsEndpoints || !voters.endpoints.some((url) => connection.endpoints.includes(url))) return {};
     for (const endMs = performance.now() + joinWaitMs; voters.joining > 0 && performance.now() < endMs; ) {
       await delay(200);
       voters = await fetch();
@@ -171,10 +171,6 @@ function readIdentity({ cacert = "", cert = "" }: Context): { ca: string; user: 
   } catch {
     return undefined; // a context whose files are lost can be repaired
   }
-}
-
-function findContext(name: string, { contexts }: Contexts): Context | undefined {
-  return Object.hasOwn(contexts, name) ? contexts[name] : undefined;
 }
 
 /** Throws Failure if another process has changed the context since it was read as `before`. */

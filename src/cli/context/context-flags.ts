@@ -105,13 +105,12 @@ export async function recordClusterIdentity(name: string, context: Context | und
     await rememberCluster(name, undefined);
     return true;
   }
-  const { openConnection } = await import("../../admin/connection/connection.js");
-  const { createClient } = await import("../../client/index.js");
+  const { createClientFor, openConnection } = await import("../../admin/connection/connection.js");
   // Fetching the cluster's identity needs no login.
-  const { endpoints, options, address } = await openConnection(connectionValues(context), new Map());
-  await using client = createClient({ ...options, endpoints: endpoints.map(address) });
+  const connection = await openConnection(connectionValues(context), new Map());
+  await using client = createClientFor(connection);
   const { withLookupTime } = await import("../../admin/members/host-lookup.js");
-  const timeoutMs = await withLookupTime(identityTimeoutMs, endpoints.map(address));
+  const timeoutMs = await withLookupTime(identityTimeoutMs, connection.endpoints.map(connection.address));
   const identity = await fetchIdentity(client, { timeoutMs }).catch(() => undefined);
   await rememberCluster(name, context, identity);
   return identity !== undefined;

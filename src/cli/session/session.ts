@@ -1,7 +1,7 @@
 /** The session of a running command: its client, its printer and the deadlines of its calls. */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
-import { type Connection, openConnection } from "../../admin/connection/connection.js";
+import { type Connection, createClientFor, httpTarget, openConnection } from "../../admin/connection/connection.js";
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { deadlineText, errorText, markDialError } from "../../admin/error-text.js";
 import type { HttpTarget } from "../../admin/members/http-pages.js";
@@ -108,11 +108,9 @@ export class Session implements AsyncDisposable, ConnectedCluster {
 
   /** The client, created on first use. Throws Failure (exit code 2) if there are no endpoints. */
   get client(): EtcdClient {
-    const { endpoints, options, address } = this.connection;
-    if (endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
-    const create = (): EtcdClient => createClient({ ...options, endpoints: endpoints.map(address) });
+    if (this.endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
     if (this.openedClient === undefined) {
-      this.openedClient = this.shellState?.client(this.connection, create) ?? create();
+      this.openedClient = this.shellState?.client(this.connection, createClientFor) ?? createClientFor(this.connection);
       this.outage = new OutageNotice(this.openedClient);
     }
     return this.openedClient;
@@ -192,7 +190,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
 
   /** Returns the HTTP URL and TLS options of an endpoint. */
   web(endpoint: string): HttpTarget {
-    return { url: this.connection.address(endpoint), tls: this.connection.options.tls ?? {} };
+    return httpTarget(this.connection, endpoint);
   }
 
   /** True if `--command-timeout` is set explicitly. */

@@ -10,7 +10,7 @@ export interface ShellState {
   /** Returns the cached connection for these flags, or opens one with `open`. */
   readonly connection: (values: GlobalValues, open: () => Promise<Connection>) => Promise<Connection>;
   /** Returns the cached client of a connection, or creates one. The client outlives the command. */
-  readonly client: (connection: Connection, create: () => EtcdClient) => EtcdClient;
+  readonly client: (connection: Connection, create: (connection: Connection) => EtcdClient) => EtcdClient;
 }
 
 let find: () => ShellState | undefined = () => undefined;

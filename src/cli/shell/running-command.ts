@@ -42,8 +42,8 @@ export class Connections {
     }
   }
 
-  client(connection: Connection, create: () => EtcdClient): EtcdClient {
-    const client = this.clients.get(connection) ?? create();
+  client(connection: Connection, create: (connection: Connection) => EtcdClient): EtcdClient {
+    const client = this.clients.get(connection) ?? create(connection);
     this.clients.set(connection, client);
     return client;
   }
