@@ -1,6 +1,7 @@
 /** Looks up the time and author of changes. litecd records them, and etcd does not. */
 import { contains, type Interval } from "../../base/keys/keys.js";
-import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
+import type { CallOptions, EtcdClient, Moment } from "../../client/index.js";
+import { ignoreError } from "../ignore-error.js";
 import { intervalToKeyRange } from "../keys/ranges.js";
 import type { Position } from "./change.js";
 
@@ -21,13 +22,10 @@ export class MomentReader {
     for (const interval of this.intervals) {
       const revisions = changes.filter(({ key }) => contains(interval, key)).map(({ revision }) => revision);
       if (revisions.length === 0 || !this.isSupported) continue;
-      try {
-        const moments = await this.client.moments(intervalToKeyRange(interval), revisions, options);
-        for (const [revision, moment] of moments) found.set(revision, moment);
-      } catch (error) {
-        if (!isEtcdError(error, "Unsupported")) throw error;
-        this.isSupported = false;
-      }
+      const request = this.client.moments(intervalToKeyRange(interval), revisions, options);
+      const moments = await ignoreError(request, "Unsupported");
+      if (moments === undefined) this.isSupported = false;
+      else for (const [revision, moment] of moments) found.set(revision, moment);
     }
     return found;
   }

@@ -21,6 +21,7 @@ import {
   type ScanPage,
 } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { ignoreError } from "../ignore-error.js";
 import { ownCertificate } from "../members/certificates.js";
 import { intervalToKeyRange, type KeyReader, keyRangeToInterval } from "./ranges.js";
 
@@ -111,15 +112,11 @@ export class ReadablePart implements KeyReader {
  */
 export async function readableBy(cluster: ConnectedCluster): Promise<readonly Interval[]> {
   const options = cluster.deadline();
-  try {
-    // Use a serializable read, which checks permissions without a quorum. This lets the web console load and report the problem when the
-    // quorum is lost.
-    const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
-    await cluster.client.list({ all: true }, reading);
-    return everything;
-  } catch (error) {
-    if (!isEtcdError(error, "PermissionDenied")) throw error;
-  }
+  // Use a serializable read, which checks permissions without a quorum. This lets the web console load and report the problem when the
+  // quorum is lost.
+  const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
+  const all = await ignoreError(cluster.client.list({ all: true }, reading), "PermissionDenied");
+  if (all !== undefined) return everything;
   return await grantedTo(cluster, "read", options);
 }
 

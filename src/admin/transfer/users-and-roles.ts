@@ -1,8 +1,8 @@
 /** Reads the roles and users of one cluster, and creates them in another. */
 import { randomBytes } from "node:crypto";
 import type { Permission_Type } from "../../../proto/gen/etcd/auth.js";
-import { isEtcdError } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
+import { ignoreError } from "../ignore-error.js";
 import { type Existing, outcomeIfDifferent, type WriteOutcome } from "./batch-writer.js";
 import {
   type PermissionRecord,
@@ -67,11 +67,11 @@ export class AuthMirror {
     const { auth } = destination.client.raw;
     for (const name of this.copied.user) {
       if (!copied.user.has(name))
-        await ignoreNotFound(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+        await ignoreError(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
     }
     for (const role of this.copied.role) {
       if (!copied.role.has(role))
-        await ignoreNotFound(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+        await ignoreError(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
     }
     this.copied = copied;
   }
@@ -93,10 +93,7 @@ export class AuthImporter {
 
   async role({ name, permissions }: RoleRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
-    const existingRecord = await ignoreNotFound(
-      auth.roleGet({ role: name }, this.cluster.longDeadline()),
-      "RoleNotFound",
-    );
+    const existingRecord = await ignoreError(auth.roleGet({ role: name }, this.cluster.longDeadline()), "RoleNotFound");
     const wanted = name === rootRole ? [] : permissions;
     const granted = name === rootRole ? [] : (existingRecord?.perm ?? []).map(permissionRecord);
     const outcome = this.decideOutcome(
@@ -119,7 +116,7 @@ export class AuthImporter {
   /** Creates or updates a user. An existing user keeps its password at the destination. */
   async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
-    const existingRecord = await ignoreNotFound(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
+    const existingRecord = await ignoreError(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
     const granted = existingRecord?.roles ?? [];
     const outcome = this.decideOutcome(existingRecord !== undefined, sameSet(roles, granted));
     if (this.mode === "dry-run") return outcome;
@@ -153,17 +150,4 @@ function missingFrom<T>(some: readonly T[], all: readonly T[], toKey: (one: T) =
 
 function sameSet(left: readonly string[], right: readonly string[]): boolean {
   return new Set(left).size === new Set(right).size && missingFrom(left, right, String).length === 0;
-}
-
-/** Returns the response, or undefined if the role or user does not exist. */
-async function ignoreNotFound<T>(
-  response: Promise<T>,
-  absent: "RoleNotFound" | "UserNotFound",
-): Promise<T | undefined> {
-  try {
-    return await response;
-  } catch (error) {
-    if (isEtcdError(error, absent)) return undefined;
-    throw error;
-  }
 }

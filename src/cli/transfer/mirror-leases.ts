@@ -1,5 +1,6 @@
 /** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
 
+import { ignoreError } from "../../admin/ignore-error.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
@@ -79,11 +80,8 @@ export class LeaseMirror {
   }
 
   private async copy(id: bigint, ttl: number): Promise<Lease> {
-    try {
-      return await this.destination.leases.grant(ttl, { ...retryUntilDone, id });
-    } catch (error) {
-      if (!isEtcdError(error, "LeaseExist")) throw error;
-    }
+    const granted = await ignoreError(this.destination.leases.grant(ttl, { ...retryUntilDone, id }), "LeaseExist");
+    if (granted !== undefined) return granted;
     // The lease already exists at the destination. It was granted by an earlier mirror or import, or by an attempt whose response was lost.
     const lease = await this.destination.leases.attach(id, noDeadline);
     if (lease.ttl === ttl) return lease;
@@ -107,21 +105,13 @@ export class LeaseMirror {
   }
 
   private async findAgain(id: bigint): Promise<Lease | undefined> {
-    try {
-      return this.hold(await this.destination.leases.attach(id, noDeadline));
-    } catch (error) {
-      if (isEtcdError(error, "LeaseNotFound")) return undefined;
-      throw error;
-    }
+    const lease = await ignoreError(this.destination.leases.attach(id, noDeadline), "LeaseNotFound");
+    return lease && this.hold(lease);
   }
 
   private async revoke(id: bigint, copy: Lease | undefined): Promise<void> {
     this.copies.delete(id);
-    try {
-      await copy?.revoke(retryUntilDone);
-    } catch (error) {
-      if (!isEtcdError(error, "LeaseNotFound")) throw error;
-    }
+    if (copy !== undefined) await ignoreError(copy.revoke(retryUntilDone), "LeaseNotFound");
   }
 }
 
