@@ -1,7 +1,7 @@
 /** Key ranges and a zero-copy codec for paginated scans. */
 import { rangeInterval } from "../../base/keys/key-range.js";
 import { type Interval, keyBytes } from "../../base/keys/keys.js";
-import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
+import type { Codec, EtcdClient, KeyRange, RangeResult, Scan, ScanOptions } from "../../client/index.js";
 
 /**
  * The methods needed to read keys. The client implements this interface. So does `ReadablePart`, which skips the keys that the user has no
@@ -13,7 +13,7 @@ export interface KeyReader {
     range: KeyRange,
     options: Parameters<EtcdClient["list"]>[1],
   ): Promise<Pick<RangeResult<unknown>, "header" | "count">>;
-  as(codec: Codec<Uint8Array>): Pick<Kv<Uint8Array>, "scan">;
+  as(codec: Codec<Uint8Array>): { scan(range: KeyRange, options?: ScanOptions): Pick<Scan<Uint8Array>, "pages"> };
 }
 
 /** A zero-copy codec. A decoded value is valid only until the next page is read. */

@@ -18,6 +18,7 @@ import {
   type EtcdClient,
   isEtcdError,
   type KeyRange,
+  type ScanOptions,
   type ScanPage,
 } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
@@ -29,6 +30,11 @@ export const everything: readonly Interval[] = [{ start: "", end: undefined }];
 
 export function isEverything([first]: readonly Interval[]): boolean {
   return first?.start === "" && first.end === undefined;
+}
+
+/** Returns the non-empty parts of the intervals that lie within `bounds`. */
+export function clipIntervals(intervals: readonly Interval[], bounds: Interval): readonly Interval[] {
+  return intervals.map((interval) => intersectIntervals(interval, bounds)).filter((part) => !isEmpty(part));
 }
 
 const displayKey = (key: KeyText): string => byteText(keyBytes(key));
@@ -71,37 +77,26 @@ export class ReadablePart implements KeyReader {
   }
 
   as(codec: Codec<Uint8Array>): ReturnType<KeyReader["as"]> {
-    const { client } = this;
-    const parts = (range: KeyRange) => this.readableRanges(range);
-    return {
-      scan: (range, options = {}) => {
-        async function* pages(): AsyncGenerator<ScanPage<Uint8Array>> {
-          let { revision } = options;
-          for (const part of parts(range)) {
-            for await (const page of client
-              .as(codec)
-              .scan(part, { ...options, ...(revision === undefined ? {} : { revision }) })
-              .pages()) {
-              revision = page.revision;
-              yield page;
-            }
-          }
-        }
-        return {
-          pages,
-          async *[Symbol.asyncIterator]() {
-            for await (const { kvs } of pages()) yield* kvs;
-          },
-        };
-      },
-    };
+    return { scan: (range, options = {}) => ({ pages: () => this.pages(codec, range, options) }) };
+  }
+
+  private async *pages(
+    codec: Codec<Uint8Array>,
+    range: KeyRange,
+    options: ScanOptions,
+  ): AsyncGenerator<ScanPage<Uint8Array>> {
+    let { revision } = options;
+    for (const part of this.readableRanges(range)) {
+      const scan = this.client.as(codec).scan(part, { ...options, ...(revision === undefined ? {} : { revision }) });
+      for await (const page of scan.pages()) {
+        revision = page.revision;
+        yield page;
+      }
+    }
   }
 
   private readableRanges(range: KeyRange): readonly KeyRange[] {
-    const wanted = keyRangeToInterval(range);
-    const parts = this.intervals
-      .map((interval) => intersectIntervals(interval, wanted))
-      .filter((part) => !isEmpty(part));
+    const parts = clipIntervals(this.intervals, keyRangeToInterval(range));
     return parts.length === 0 ? [range] : parts.map(intervalToKeyRange);
   }
 }

@@ -4,7 +4,8 @@ import { currentRevision, readChanges } from "../../admin/changes/change-log.js"
 import { MomentReader } from "../../admin/changes/moment-reader.js";
 import { toEntry } from "../../admin/changes/whole-history.js";
 import type { HistoryEntry } from "../../admin/keys/key-history.js";
-import { type Interval, intersectIntervals, isEmpty, keyBytes } from "../../base/keys/keys.js";
+import { clipIntervals } from "../../admin/keys/readable-keys.js";
+import { type Interval, keyBytes } from "../../base/keys/keys.js";
 import { ExitCode, Failure } from "../failure.js";
 import { printReport, type ReportItem } from "../output/report.js";
 import { readableIntervals } from "../session/readable-keys.js";
@@ -22,9 +23,7 @@ interface HistoryPlan {
  * if the store has not reached the revision before `from`.
  */
 export async function printChanges(session: Session, { keys, from, report }: HistoryPlan): Promise<boolean> {
-  const intervals = (await readableIntervals(session, keys))
-    .map((interval) => intersectIntervals(interval, keys))
-    .filter((interval) => !isEmpty(interval));
+  const intervals = clipIntervals(await readableIntervals(session, keys), keys);
   const source: ChangeSource = { client: session.client, intervals, options: session.longDeadline() };
   const revision = await currentRevision(source);
   if (from > revision + 1n)

@@ -4,9 +4,16 @@
  */
 
 import type { KeyReader } from "../../admin/keys/ranges.js";
-import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
+import {
+  clipIntervals,
+  everything,
+  isEverything,
+  ReadablePart,
+  rangeText,
+  readableBy,
+} from "../../admin/keys/readable-keys.js";
 import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
-import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "../../base/keys/keys.js";
+import { type Interval, intersectIntervals, keyText, prefixInterval } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
@@ -29,10 +36,7 @@ export async function comparisonReaders(
   const ours = await readableIntervals(here, prefixInterval(from));
   const theirs = here === there && from === to ? ours : await readableIntervals(there, prefixInterval(to));
   if (isEverything(ours) && isEverything(theirs)) return { here: here.client, there: there.client };
-  const sharedIntervals = ours
-    .map((interval) => remapInterval(interval, from, to))
-    .flatMap((one) => theirs.map((other) => intersectIntervals(one, other)))
-    .filter((interval) => !isEmpty(interval));
+  const sharedIntervals = ours.flatMap((interval) => clipIntervals(theirs, remapInterval(interval, from, to)));
   return {
     here: createReader(
       here,
@@ -59,7 +63,7 @@ export async function readableIntervals(session: Session, wanted: Interval): Pro
     if (!isEtcdError(error)) throw error;
     return everything;
   });
-  const parts = intervals.map((interval) => intersectIntervals(interval, wanted)).filter((part) => !isEmpty(part));
+  const parts = clipIntervals(intervals, wanted);
   const isWhole = parts.some(({ start, end }) => start === wanted.start && end === wanted.end);
   if (isWhole || parts.length === 0) return everything;
   const keys = parts.map(rangeText).join(", ");
