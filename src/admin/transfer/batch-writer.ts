@@ -33,7 +33,12 @@ export function entryBytes({ key, value }: Omit<Entry, "lease">): number {
 }
 
 /** Maximum attempts to write a batch while another client keeps changing its keys. */
-const attemptsMax = 100;
+export const attemptsMax = 100;
+
+export function contentionError(firstKey: Uint8Array | undefined): OperationError {
+  const problem = `another client keeps modifying keys in the batch that starts at ${goQuote(firstKey ?? "")}`;
+  return new OperationError("failed", problem);
+}
 
 /**
  * Writes a batch of keys in a transaction that compares each key with its observed state. The compares detect concurrent writes and make it
@@ -88,10 +93,7 @@ export class BatchWriter {
       if (response.succeeded) return outcomes;
       seen = keysIn(response);
     }
-    throw new OperationError(
-      "failed",
-      `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.key ?? "")}`,
-    );
+    throw contentionError(entries[0]?.key);
   }
 
   /**

@@ -7,7 +7,15 @@ import { Batcher, defaultLimits, oversizedItem } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { scanRange } from "../keys/ranges.js";
 import { OperationError } from "../operation-error.js";
-import { BatchWriter, type Entry, entryBytes, type WriteOutcome, writeOutcome } from "./batch-writer.js";
+import {
+  attemptsMax,
+  BatchWriter,
+  contentionError,
+  type Entry,
+  entryBytes,
+  type WriteOutcome,
+  writeOutcome,
+} from "./batch-writer.js";
 import { LeaseImporter } from "./import-leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
@@ -31,9 +39,6 @@ interface SourceEntry extends Entry {
 
 /** "gone" means that the key was deleted before it could be moved. */
 type Outcome = WriteOutcome | "gone";
-
-/** Maximum attempts to move a batch while another client keeps changing its keys. */
-const attemptsMax = 100;
 
 /** The source cluster and the destination cluster. They differ only for a copy to another cluster. */
 export interface ClusterPair {
@@ -164,10 +169,7 @@ export class RelocationRun implements Disposable {
         return { entry: source && toSourceEntry(this.plan, source, key), there: found[2 * at + 1] };
       });
     }
-    throw new OperationError(
-      "failed",
-      `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.from ?? "")}`,
-    );
+    throw contentionError(entries[0]?.from);
   }
 
   /**

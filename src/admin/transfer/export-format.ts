@@ -129,13 +129,9 @@ function keyLine({ key, value, lease, createRevision, modRevision, version, modT
 export type JsonFields = Readonly<Record<string, unknown>>;
 
 /**
- * Parses a line. Throws InputError if the line is invalid. The error message has no subject, because the caller prepends the line number,
- * as in "line 7 has an empty key".
+ * Converts the fields of a line. Like `parseFields`, throws InputError if the line is invalid. The error message has no subject, because
+ * the caller prepends the line number, as in "line 7 has an empty key".
  */
-export function parseRecord(line: string): ExportRecord {
-  return recordFromFields(parseFields(line));
-}
-
 export function recordFromFields(members: JsonFields): ExportRecord {
   if ("key" in members || "key_base64" in members) return keyRecord(members);
   if ("lease_id" in members) {
@@ -281,9 +277,7 @@ function readList(members: JsonFields, name: string): readonly unknown[] {
 function readId(members: JsonFields, name: string): bigint {
   const digits = readText(members, name);
   try {
-    return name === "cluster_id"
-      ? parseInteger(digits, { base: 16, sign: "unsigned" })
-      : parseInteger(digits, { base: 16, sign: "signed" });
+    return parseInteger(digits, { base: 16, sign: name === "cluster_id" ? "unsigned" : "signed" });
   } catch {
     throw new InputError(`needs a hexadecimal ID in the field ${name}`);
   }

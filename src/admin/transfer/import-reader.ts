@@ -207,7 +207,7 @@ class ExportReader {
       if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
       return this.accept(this.parse(bytes.toString(), container));
     } catch (error) {
-      throw error instanceof InputError ? this.lineError(error.message) : error;
+      throw error instanceof InputError ? lineError(this.line, error.message) : error;
     }
   }
 
@@ -236,12 +236,12 @@ class ExportReader {
   private accept(record: ExportRecord): readonly Numbered<ContentRecord>[] {
     this.isEmpty = false;
     if (record.kind === "end") {
-      if (this.end !== undefined) throw this.lineError("ends a second export: were two files concatenated?");
+      if (this.end !== undefined) throw lineError(this.line, "ends a second export: were two files concatenated?");
       this.end = record;
       return [];
     }
     if (record.kind === "header") {
-      if (this.isExport) throw this.lineError("starts a second export: were two files concatenated?");
+      if (this.isExport) throw lineError(this.line, "starts a second export: were two files concatenated?");
       this.isExport = true;
     }
     if (!this.isExport || this.end !== undefined) this.hasExtraRecords = true;
@@ -316,15 +316,15 @@ class ExportReader {
       return text === "" ? undefined : this.parse(text, "line");
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw isTruncated ? invalidExport(`it is truncated in line ${this.line}`) : this.lineError(error.message);
+      throw isTruncated ? invalidExport(`it is truncated in line ${this.line}`) : lineError(this.line, error.message);
     }
-  }
-
-  private lineError(problem: string): OperationError {
-    return invalidExport(`line ${this.line} ${problem}`);
   }
 }
 
-export function invalidExport(problem: string): OperationError {
+export function lineError(line: number, problem: string): OperationError {
+  return invalidExport(`line ${line} ${problem}`);
+}
+
+function invalidExport(problem: string): OperationError {
   return new OperationError("input", `invalid export: ${problem}`);
 }

@@ -8,7 +8,7 @@ import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, type Existing, entryBytes, type WriteOutcome } from "./batch-writer.js";
 import type { ContentRecord, KeyRecord } from "./export-format.js";
 import { LeaseImporter, type LeaseTime } from "./import-leases.js";
-import { invalidExport, type Numbered } from "./import-reader.js";
+import { lineError, type Numbered } from "./import-reader.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 import { AuthImporter } from "./users-and-roles.js";
 
@@ -256,8 +256,4 @@ function checkEntry(
       line,
       `sets ${goQuote(key)} to ${value.length} bytes, but --max-request-bytes is ${requestBytesMax}`,
     );
-}
-
-function lineError(line: number, problem: string): OperationError {
-  return invalidExport(`line ${line} ${problem}`);
 }

@@ -38,7 +38,7 @@ const envelopeBytesMax = 64 * 1024;
 /**
  * Extracts the objects from each document's key list, which is either the top-level array or the "kvs" field. Also validates the JSON
  * around the list. The methods throw InputError. The messages are complete, so callers must not prepend a line number as they do for
- * `parseRecord`.
+ * `recordFromFields`.
  */
 export class ItemReader {
   /** Set if the number of keys in a response differs from its `count`. */

@@ -5,7 +5,8 @@ import {
   type ExportRecord,
   formatRecord,
   type KeyRecord,
-  parseRecord,
+  parseFields,
+  recordFromFields,
 } from "../../../src/admin/transfer/export-format.js";
 import { type ReadOptions, readExport } from "../../../src/admin/transfer/import-reader.js";
 import { fc } from "../../support/fast-check.js";
@@ -66,7 +67,7 @@ describe("a line", () => {
     fc.assert(
       fc.property(anyKey, (pair) => {
         const line = formatRecord({ ...key, ...pair });
-        const back = parseRecord(line) as KeyRecord;
+        const back = recordFromFields(parseFields(line)) as KeyRecord;
         expect(line.indexOf("\n")).toBe(line.length - 1);
         expect([Buffer.compare(back.key, pair.key), Buffer.compare(back.value, pair.value)]).toEqual([0, 0]);
       }),
@@ -96,7 +97,7 @@ describe("a line", () => {
     { kind: "end", keys: 3, leases: 1, sha256: "ab" },
   ];
   it.each(others)("round-trips a $kind record", (record) => {
-    expect(parseRecord(formatRecord(record))).toEqual(record);
+    expect(recordFromFields(parseFields(formatRecord(record)))).toEqual(record);
   });
 
   it.each([
@@ -130,12 +131,14 @@ describe("a line", () => {
       'declares the unsupported format "litectl-export 3": this litectl reads',
     ],
   ])("%s is rejected", (line, problem) => {
-    expect(() => parseRecord(line)).toThrow(problem);
+    expect(() => recordFromFields(parseFields(line))).toThrow(problem);
   });
 
   it("with 100,000 levels of nesting is rejected with an ordinary error", () => {
     const roles = `${"[".repeat(1e5)}${"]".repeat(1e5)}`;
-    expect(() => parseRecord(`{"user":"u","roles":[${roles}]}`)).toThrow("needs a string in the field roles");
+    expect(() => recordFromFields(parseFields(`{"user":"u","roles":[${roles}]}`))).toThrow(
+      "needs a string in the field roles",
+    );
   });
 });
 

@@ -6,7 +6,8 @@ import {
   type ContentRecord,
   type ExportRecord,
   formatRecord,
-  parseRecord,
+  parseFields,
+  recordFromFields,
 } from "../../../src/admin/transfer/export-format.js";
 import {
   type Findings,
@@ -146,11 +147,11 @@ async function checkExportRoundTrip(items: readonly Numbered<ContentRecord>[]): 
 }
 
 function checkLineRoundTrip(line: string): void {
-  const record = tryParsePrintable([InputError], () => parseRecord(line));
+  const record = tryParsePrintable([InputError], () => recordFromFields(parseFields(line)));
   if (record === undefined) return;
   const written = formatRecord(record);
   must(written.indexOf("\n") === written.length - 1, "a record is written as one line");
-  must(isSame(parseRecord(written), record), "a record survives a write/read round trip");
+  must(isSame(recordFromFields(parseFields(written)), record), "a record survives a write/read round trip");
 }
 
 /** Deep equality that treats a Buffer and a Uint8Array with the same bytes as equal. Cloning turns both into a Uint8Array. */
