@@ -111,7 +111,7 @@ async function printDifference(session: Session, found: KeyDifference, toText: V
   if (toText === undefined) return await session.print(result);
   const { diffValues, indentedDiff, shownLines } = await import("../output/value-diff.js");
   const { printReport } = await import("../output/report.js");
-  const diff = diffValues(toText, key, { before: here?.value, after: there?.value }, { hasDecodeFlag: true });
+  const diff = diffValues(toText, key, { before: here?.value, after: there?.value });
   await session.print({ ...result, values: { source: here?.value, dest: there?.value, diff: diff.lines } });
   if (session.printer.format !== "simple") return;
   await printReport(session, [{ text: (formatter) => indentedDiff(formatter, shownLines(diff), diff.note), data: {} }]);

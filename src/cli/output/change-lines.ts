@@ -49,12 +49,7 @@ function valueChange(
   view: PairView,
   { before, after }: { before: Pair; after: Pair },
 ): string {
-  const diff = diffValues(
-    textInView(view),
-    after.key,
-    { before: before.value, after: after.value },
-    { hasDecodeFlag: true },
-  );
+  const diff = diffValues(textInView(view), after.key, { before: before.value, after: after.value });
   const lines = shownLines(diff).map((line) => paintLine(formatter, line));
   if (lines.length === 0 || diff.suggestsDecoding === true)
     lines.push(formatter(escapeToOneLine(Buffer.from(diff.note)), "dim"));
@@ -232,12 +227,7 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
     );
   }
   const { kind, before } = entry;
-  const diff = diffValues(
-    plan.toText,
-    key,
-    { before, after: kind === "deleted" ? undefined : entry.value },
-    { hasDecodeFlag: true },
-  );
+  const diff = diffValues(plan.toText, key, { before, after: kind === "deleted" ? undefined : entry.value });
   const isUpdate = kind === "changed" && before !== undefined;
   const summary = isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
   const text = (formatter: TextFormatter): string => {

@@ -62,12 +62,12 @@ export interface ValueDiff {
   readonly suggestsDecoding?: boolean;
 }
 
-/** Compares two values of a key. Undefined stands for an absent value. Set `hasDecodeFlag` if the command accepts `--decode`. */
+/** Compares two values of a key. Undefined stands for an absent value. Clear `hasDecodeFlag` if the command lacks `--decode`. */
 export function diffValues(
   toText: ValueText,
   key: Uint8Array,
   { before, after }: Record<"before" | "after", Uint8Array | undefined>,
-  { hasDecodeFlag = false } = {},
+  { hasDecodeFlag = true } = {},
 ): ValueDiff {
   const [old, next] = [before ? toText(key, before) : "", after ? toText(key, after) : ""];
   const lines = diffLines(old, next);

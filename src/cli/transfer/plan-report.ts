@@ -21,7 +21,7 @@ export function changeReport(
     const lease = before?.lease === undefined ? "" : " (keeps its lease)";
     const heading = `${pen(mark, colour)} ${pen(output.values.hex ? key : escapeToOneLine(key), "bold")}${lease}\n`;
     if (toText === undefined) return heading;
-    const diff = diffValues(toText, key, { before: before?.value, after });
+    const diff = diffValues(toText, key, { before: before?.value, after }, { hasDecodeFlag: false });
     return heading + indentedDiff(pen, shownLines(diff), diff.note);
   };
   return { text, data: { key, action, ...(toText && { before: before?.value, after }) } };
