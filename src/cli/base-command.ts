@@ -208,7 +208,7 @@ async function withoutSecret(flagName: string, line: string): Promise<string> {
  * Changes a failure's exit code from 1 to 2. Used by commands that follow diff(1), where exit code 1 is a normal result and 2 or more is an
  * error.
  */
-export async function toErrorExitCode(error: unknown): Promise<unknown> {
+async function toErrorExitCode(error: unknown): Promise<unknown> {
   const failure = asFailure(error);
   if (failure !== undefined) {
     const { exitCode, message, cause, isReported } = failure;

@@ -4,7 +4,7 @@ import type { Diagnosis } from "../../admin/health/diagnosis.js";
 import { skippedCheckLines, summarize } from "../../admin/health/diagnosis-summary.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
-import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { maxLineWidth, wrapParagraphs } from "../output/help-text.js";
 import type { ResultOf } from "../output/results.js";
@@ -33,16 +33,7 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
   static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
 
-  private exitCode: 0 | 1 | 2 = 0;
-
-  override async run(): Promise<void> {
-    try {
-      await super.run();
-    } catch (error) {
-      throw await toErrorExitCode(error);
-    }
-    if (this.exitCode !== 0) throw quietFailure(this.exitCode);
-  }
+  protected override readonly exitsLikeDiff = true;
 
   protected async execute({ args }: Call<typeof Doctor>): Promise<void> {
     if (args.length > 0) throw badArguments("'doctor' takes no arguments: select the cluster with --endpoints");
@@ -74,7 +65,9 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
 
   private async show(session: Session, diagnosis: Diagnosis): Promise<void> {
     await (session.isHumanReadable ? writeStyled(styledText(diagnosis)) : session.print(toReport(diagnosis)));
-    this.exitCode = diagnosisExitCode(diagnosis);
+    const exitCode = diagnosisExitCode(diagnosis);
+    if (exitCode === 2) throw quietFailure(exitCode);
+    this.isResultNegative = exitCode === 1;
   }
 }
 

@@ -23,7 +23,7 @@ interface CommandInvocation {
 /** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
 function isDestructive({ isDestructive: isDeclared, given }: CommandInvocation): boolean {
   // With `--dest-context`, the command writes to the destination and only reads this cluster.
-  if (given.get("dry-run") === true || given.has("dest-context")) return false;
+  if (given.get("dry-run") === true || (given.get("dest-context") ?? "") !== "") return false;
   return isDeclared || given.get("write") === true;
 }
 

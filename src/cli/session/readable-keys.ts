@@ -36,7 +36,9 @@ export async function comparisonReaders(
   const ours = await readableIntervals(here, prefixInterval(from));
   const theirs = here === there && from === to ? ours : await readableIntervals(there, prefixInterval(to));
   if (isEverything(ours) && isEverything(theirs)) return { here: here.client, there: there.client };
-  const sharedIntervals = ours.flatMap((interval) => clipIntervals(theirs, remapInterval(interval, from, to)));
+  const sharedIntervals = clipIntervals(ours, prefixInterval(from)).flatMap((interval) =>
+    clipIntervals(theirs, remapInterval(interval, from, to)),
+  );
   return {
     here: createReader(
       here,

@@ -53,6 +53,7 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     );
     expect(await litectl("make-mirror", prod.endpoint, ...from)).toEqual(refused);
     expect(await litectl("copy", "a/x", "--dest-context", "prod", ...from)).toMatchObject({ exitCode: 1 });
+    expect(await litectl("copy", "a/x", "a/y", "--dest-context", "", ...there)).toEqual(refused);
     const file = join(directory, "keys.jsonl");
     await writeFile(file, '{"key":"new","value":"1"}\n');
     expect(await litectl("import", file, ...there)).toEqual(refused);

@@ -85,6 +85,11 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
     });
   });
 
+  it("compares the readable part of a prefix with another prefix", async () => {
+    const { exitCode, stdout } = await asAda("diff", "--prefix=on", "--dest-prefix=config/");
+    expect([exitCode, stdout]).toEqual([1, expect.stringContaining("1 key compared: 0 identical, 1 missing")]);
+  });
+
   const to = (user: string, ...argv: string[]) => asAda("diff", member.endpoint, `--dest-user=${user}`, ...argv);
 
   it("compares the keys that both users may read", async () => {
