@@ -54,16 +54,11 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
   };
 }
 
-function connectPlaintext({ address }: PeerEndpoint): Socket {
+function dial(endpoint: PeerEndpoint, dialer: TlsDialer, protocol: PeerProtocol): Socket {
+  const { address } = endpoint;
   const socket = connect({ ...address, noDelay: true });
   // An unhandled error event would crash the process. The error can be ignored: the socket also closes, which ends all calls on it.
   socket.on("error", () => undefined);
-  return socket;
-}
-
-function dial(endpoint: PeerEndpoint, dialer: TlsDialer, protocol: PeerProtocol): Socket {
-  const { address } = endpoint;
-  const socket = connectPlaintext(endpoint);
   if (!endpoint.secure) return socket;
   const secure = dialer.secure(socket, "path" in address ? "localhost" : endpoint.name, protocol);
   secure.once("close", () => socket.destroy());

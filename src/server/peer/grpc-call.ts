@@ -1,10 +1,12 @@
 /** A gRPC call between peers: the server side (`IncomingCall`) and the client side (`OutgoingCall`). */
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
+import { onAbort } from "../../base/async/abort.js";
 import { errorMessage } from "../../base/error-values.js";
 import { type Codec, encodeFrame, MessageReader, okStatus, responseFields, statusFields } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
+import { type Clock } from "../../runtime/clock.js";
 import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
 /**
@@ -203,6 +205,16 @@ export class OutgoingCall {
   cancel(reason: string): void {
     this.failure ??= { code: Code.CANCELLED, message: reason };
     this.stream?.reset(errorCode.cancel);
+  }
+
+  /** Cancels the call when the signal aborts, or if the peer does not accept the call within `openTimeoutMs`. */
+  cancelOnAbortOrTimeout(signal: AbortSignal, clock: Clock, openTimeoutMs: number): void {
+    const stopListening = onAbort(signal, () => this.cancel("closed"));
+    const stopTimer = clock.after(openTimeoutMs, () =>
+      this.cancel(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
+    );
+    void this.ended.then(stopListening);
+    void this.opened.then(stopTimer);
   }
 
   private listen(opened: () => void): Promise<CallEnd> {

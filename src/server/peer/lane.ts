@@ -7,10 +7,9 @@
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
-import { onAbort, unlessAborted } from "../../base/async/abort.js";
+import { unlessAborted } from "../../base/async/abort.js";
 import { backoffMs } from "../../base/async/timers.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
-import type { FieldMap } from "../../http2/headers.js";
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
@@ -74,6 +73,15 @@ const inflightBytesMax = 1024 * 1024;
  */
 const batchBytesMin = 64 * 1024;
 
+const receiptBytesMax = 1024;
+
+/** An outgoing stream of Raft frames on a dedicated connection, which is closed when the call ends. */
+interface RaftStream {
+  readonly call: OutgoingCall;
+  readonly connection: Connection;
+  readonly endpoint: PeerEndpoint;
+}
+
 export class Lane {
   private readonly options: LaneOptions;
   private readonly queue: SendQueue;
@@ -128,7 +136,7 @@ export class Lane {
     if (this.stream === undefined) return;
     this.unackedSinceMs ??= nowMs;
     if (nowMs - this.unackedSinceMs > this.options.pingTimeoutMs) {
-      this.stream.close(`no response to pings for ${Math.round(nowMs - this.unackedSinceMs)} ms`);
+      this.disconnect(`no response to pings for ${Math.round(nowMs - this.unackedSinceMs)} ms`);
       return;
     }
     this.pingDue = true;
@@ -141,7 +149,7 @@ export class Lane {
   }
 
   disconnect(reason: string): void {
-    this.stream?.close(reason);
+    this.stream?.call.cancel(reason);
   }
 
   /** Skips the current backoff and dials immediately. */
@@ -168,8 +176,8 @@ export class Lane {
     const bytes = first.length + (lastPayload?.length ?? 0);
     this.inflightBytes += bytes;
     this.options.events.sent(bytes);
-    if (lastPayload !== undefined) stream.write(first, () => undefined);
-    stream.write(lastPayload ?? first, () => {
+    if (lastPayload !== undefined) stream.call.write(first, () => undefined);
+    stream.call.write(lastPayload ?? first, () => {
       if (stream !== this.stream) return;
       this.inflightBytes -= bytes;
       this.flush();
@@ -195,7 +203,7 @@ export class Lane {
     this.inflightBytes = 0;
     this.wasUp = true;
     this.options.events.up(this.processOf(stream), stream.endpoint.url);
-    const end = await stream.ended;
+    const end = await stream.call.ended;
     this.stream = undefined;
     const unsent = this.queue.drain();
     this.pingDue = false;
@@ -224,13 +232,13 @@ export class Lane {
       }
       const [beganMs, timeoutMs] = [clock.monotonicMs(), connectTimeoutMs * this.timeoutFactor];
       const stream = this.open(endpoint, timeoutMs);
-      const opened = await stream.opened;
+      const opened = await stream.call.opened;
       if (opened === "open") {
         // The check and its use are one synchronous step, so that the two lanes cannot accept different processes.
         const refusal = events.refusal(this.processOf(stream), endpoint.url);
         if (refusal === undefined) return this.serve(stream);
         reason = refusal.reason;
-        stream.close(reason);
+        stream.call.cancel(reason);
         continue;
       }
       if (clock.monotonicMs() - beganMs > timeoutMs / 2)
@@ -245,25 +253,36 @@ export class Lane {
   }
 
   private processOf(stream: RaftStream): PeerProcess {
-    const process = readProcess(this.options.to, stream.responseHeaders);
+    const process = readProcess(this.options.to, stream.call.responseHeaders);
     // An earlier release sends no URLs in its response.
     return process.urls.length > 0 ? process : { ...process, urls: [stream.endpoint.url] };
   }
 
   private open(endpoint: PeerEndpoint, openTimeoutMs: number): RaftStream {
-    const { clock, events, headers, dialer } = this.options;
-    return new RaftStream({
-      connection: openConnection(endpoint, dialer),
-      endpoint,
+    const { clock, headers, dialer } = this.options;
+    const connection = openConnection(endpoint, dialer);
+    const call: OutgoingCall = new OutgoingCall({
+      connection,
+      path: methods.raft.path,
       headers: headers(),
-      clock,
-      openTimeoutMs,
-      signal: this.end.signal,
-      onReceipt: ({ pingMs }) => {
-        this.unackedSinceMs = undefined;
-        events.receipt(Math.max(0, clock.monotonicMs() - pingMs));
-      },
+      bytesMax: receiptBytesMax,
+      onMessage: (bytes) => this.receiveReceipt(call, bytes),
     });
+    call.cancelOnAbortOrTimeout(this.end.signal, clock, openTimeoutMs);
+    void call.ended.then(() => connection.close());
+    return { call, connection, endpoint };
+  }
+
+  private receiveReceipt(call: OutgoingCall, bytes: Uint8Array): void {
+    let receipt: Receipt;
+    try {
+      receipt = Receipt.decode(bytes);
+    } catch {
+      call.cancel("the peer sent an invalid ping receipt");
+      return;
+    }
+    this.unackedSinceMs = undefined;
+    this.options.events.receipt(Math.max(0, this.options.clock.monotonicMs() - receipt.pingMs));
   }
 
   private async backOff(failures: number): Promise<void> {
@@ -280,90 +299,6 @@ export class Lane {
       };
     });
     this.wake = () => undefined;
-  }
-}
-
-export interface StreamOptions {
-  /** The stream takes ownership of the connection. */
-  readonly connection: Connection;
-  readonly endpoint: PeerEndpoint;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly clock: Clock;
-  /** Maximum wait for the peer to accept the stream. */
-  readonly openTimeoutMs: number;
-  readonly onReceipt: (receipt: Receipt) => void;
-  /** Closes the stream when aborted. */
-  readonly signal: AbortSignal;
-}
-
-const receiptBytesMax = 1024;
-
-/** An outgoing stream of Raft frames on a dedicated connection. */
-export class RaftStream {
-  readonly connection: Connection;
-  readonly endpoint: PeerEndpoint;
-  /** Resolves to "open" when the peer accepts the stream, or to the final status if the stream ends first. */
-  readonly opened: Promise<"open" | CallEnd>;
-  readonly ended: Promise<CallEnd>;
-  private readonly call: OutgoingCall;
-
-  constructor(options: StreamOptions) {
-    const { connection, endpoint, headers, onReceipt } = options;
-    this.connection = connection;
-    this.endpoint = endpoint;
-    this.call = new OutgoingCall({
-      connection,
-      path: methods.raft.path,
-      headers,
-      bytesMax: receiptBytesMax,
-      onMessage: (bytes) => this.receive(bytes, onReceipt),
-    });
-    this.ended = this.waitForEnd(options.signal);
-    this.opened = this.waitForOpen(options);
-  }
-
-  get responseHeaders(): FieldMap {
-    return this.call.responseHeaders;
-  }
-
-  /**
-   * Sends a frame, including its gRPC header, or a part of a frame. Calls `written` once the OS has accepted the bytes, so a slow peer
-   * delays the callback.
-   */
-  write(frame: Uint8Array, written: () => void): void {
-    this.call.write(frame, written);
-  }
-
-  close(reason: string): void {
-    this.call.cancel(reason);
-  }
-
-  private receive(bytes: Uint8Array, onReceipt: (receipt: Receipt) => void): void {
-    let receipt: Receipt;
-    try {
-      receipt = Receipt.decode(bytes);
-    } catch {
-      this.close("the peer sent an invalid ping receipt");
-      return;
-    }
-    onReceipt(receipt);
-  }
-
-  private async waitForEnd(signal: AbortSignal): Promise<CallEnd> {
-    const stopListening = onAbort(signal, () => this.close("closed"));
-    const end = await this.call.ended;
-    stopListening();
-    this.connection.close();
-    return end;
-  }
-
-  private async waitForOpen({ clock, openTimeoutMs }: StreamOptions): Promise<"open" | CallEnd> {
-    const cancel = clock.after(openTimeoutMs, () =>
-      this.close(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
-    );
-    const first = await this.call.opened;
-    cancel();
-    return first === "open" ? first : await this.ended;
   }
 }
 

@@ -160,20 +160,6 @@ function messageKindToWire(message: Message): Kind {
       return { $case: "timeoutNow", value: {} };
     case "append":
       return { $case: "append", value: appendToWire(message) };
-    case "appendReply":
-    case "heartbeat":
-    case "heartbeatReply":
-      return replicationToWire(message);
-    case "readForward":
-    case "readReply":
-    case "proposeForward":
-    case "proposeRejected":
-      return forwardToWire(message);
-  }
-}
-
-function replicationToWire(message: Extract<Message, { kind: "appendReply" | "heartbeat" | "heartbeatReply" }>): Kind {
-  switch (message.kind) {
     case "appendReply": {
       const { rejected, index, hintIndex, hintTerm } = message;
       const hint = { hintIndex: BigInt(hintIndex), hintTerm: BigInt(hintTerm) };
@@ -195,6 +181,11 @@ function replicationToWire(message: Extract<Message, { kind: "appendReply" | "he
       const disk = { diskLow: message.disk !== undefined, paused: message.disk === "paused" };
       return { $case: "heartbeatReply", value: { readRound: BigInt(message.readRound), ...disk } };
     }
+    case "readForward":
+    case "readReply":
+    case "proposeForward":
+    case "proposeRejected":
+      return forwardToWire(message);
   }
 }
 
@@ -274,30 +265,15 @@ function messageFromWire(message: RaftMessage, route: Route, data: PayloadReader
       return { ...head, kind: "timeoutNow" };
     case "append":
       return { ...head, ...appendFromWire(kind.value, head.term, data) };
-    case "appendReply":
-    case "heartbeat":
-    case "heartbeatReply":
-      return { ...head, ...replicationFromWire(kind) };
-    case "readForward":
-    case "readReply":
-    case "proposeForward":
-    case "proposeRejected":
-      return { ...head, ...forwardFromWire(kind, data) };
-    case undefined:
-      throw new FrameError("unknown message kind");
-  }
-}
-
-function replicationFromWire(kind: Extract<Kind, { $case: "appendReply" | "heartbeat" | "heartbeatReply" }>) {
-  switch (kind.$case) {
     case "appendReply": {
       const { rejected, index, hintIndex, hintTerm } = kind.value;
       const hint = { hintIndex: toSafeInteger(hintIndex), hintTerm: toSafeInteger(hintTerm) };
-      return { kind: "appendReply", rejected, index: toSafeInteger(index), ...hint } as const;
+      return { ...head, kind: "appendReply", rejected, index: toSafeInteger(index), ...hint };
     }
     case "heartbeat": {
       const { commit, commitTerm, readRound } = kind.value;
       const heartbeat = {
+        ...head,
         kind: "heartbeat",
         commit: toSafeInteger(commit),
         ...(commitTerm === undefined ? {} : { commitTerm: toSafeInteger(commitTerm) }),
@@ -307,9 +283,16 @@ function replicationFromWire(kind: Extract<Kind, { $case: "appendReply" | "heart
       return space === undefined ? heartbeat : { ...heartbeat, space };
     }
     case "heartbeatReply": {
-      const reply = { kind: "heartbeatReply", readRound: toSafeInteger(kind.value.readRound) } as const;
-      return kind.value.diskLow ? ({ ...reply, disk: kind.value.paused ? "paused" : "low" } as const) : reply;
+      const reply = { ...head, kind: "heartbeatReply", readRound: toSafeInteger(kind.value.readRound) } as const;
+      return kind.value.diskLow ? { ...reply, disk: kind.value.paused ? "paused" : "low" } : reply;
     }
+    case "readForward":
+    case "readReply":
+    case "proposeForward":
+    case "proposeRejected":
+      return { ...head, ...forwardFromWire(kind, data) };
+    case undefined:
+      throw new FrameError("unknown message kind");
   }
 }
 

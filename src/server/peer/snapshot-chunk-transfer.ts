@@ -5,13 +5,13 @@
 import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort } from "../../base/async/abort.js";
+import { linkSignals } from "../../base/async/abort.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { MemberId } from "../raft/types.js";
-import type { OutgoingSnapshot, SnapshotContent, SnapshotHead, SnapshotSink } from "../replica/types.js";
+import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../replica/types.js";
 import { methods } from "./client-connection.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
 
@@ -73,9 +73,8 @@ async function sendOverCall(call: SnapshotCall, snapshot: OutgoingSnapshot): Pro
   try {
     await call.opened;
     await call.write(encode({ $case: "start", value: { from, ...numbers, sizeBytes: BigInt(sizeBytes) } }));
-    const chunks = new FileChunks(snapshot.content, sizeBytes);
-    await sendData(call, chunks);
-    await call.write(encode({ $case: "end", value: { sizeBytes: BigInt(sizeBytes), sha256: chunks.digest() } }));
+    const sha256 = await sendData(call, snapshot);
+    await call.write(encode({ $case: "end", value: { sizeBytes: BigInt(sizeBytes), sha256 } }));
     await call.finish();
   } catch (error) {
     // Prefer the error that the peer reported, because it is more specific than the local error about a broken stream.
@@ -83,16 +82,24 @@ async function sendOverCall(call: SnapshotCall, snapshot: OutgoingSnapshot): Pro
   }
 }
 
-async function sendData(call: SnapshotCall, chunks: FileChunks): Promise<void> {
+/** Sends the snapshot's bytes, and returns their SHA-256. */
+async function sendData(call: SnapshotCall, { content, sizeBytes }: OutgoingSnapshot): Promise<Buffer> {
+  const buffer = Buffer.allocUnsafeSlow(chunkParts * partDataBytes);
+  const hash = createHash("sha256");
+  let position = 0;
   const slots = Array.from({ length: chunkCount }, () => ({ chunk: new Chunk(), taken: Promise.resolve() }));
   for (let number = 0; ; number += 1) {
     const slot = slots[number % chunkCount];
     invariant(slot !== undefined, "every snapshot chunk must have a buffer", { number });
     await slot.taken;
     call.check();
-    const messages = await chunks.next(slot.chunk);
-    if (messages === undefined) return;
-    slot.taken = call.write(messages);
+    if (position === sizeBytes) return hash.digest();
+    const bytes = await content.read(buffer.subarray(0, sizeBytes - position));
+    if (bytes === 0) throw new SnapshotSendError(`the snapshot ended after ${position} of ${sizeBytes} bytes`);
+    position += bytes;
+    const data = buffer.subarray(0, bytes);
+    hash.update(data);
+    slot.taken = call.write(slot.chunk.framed(data));
   }
 }
 
@@ -115,36 +122,6 @@ class Chunk {
       end += message.length;
     }
     return bytes.subarray(0, end);
-  }
-}
-
-/** Reads a snapshot as messages, and computes the SHA-256 of its bytes. */
-class FileChunks {
-  private readonly content: SnapshotContent;
-  private readonly sizeBytes: number;
-  private readonly buffer = Buffer.allocUnsafeSlow(chunkParts * partDataBytes);
-  private readonly hash = createHash("sha256");
-  private position = 0;
-
-  constructor(content: SnapshotContent, sizeBytes: number) {
-    this.content = content;
-    this.sizeBytes = sizeBytes;
-  }
-
-  digest(): Buffer {
-    return this.hash.digest();
-  }
-
-  /** Returns the next framed messages as a view into `chunk`, or undefined at the end. */
-  async next(chunk: Chunk): Promise<Buffer | undefined> {
-    const { content, buffer, sizeBytes, position } = this;
-    if (position === sizeBytes) return undefined;
-    const bytes = await content.read(buffer.subarray(0, sizeBytes - position));
-    if (bytes === 0) throw new SnapshotSendError(`the snapshot ended after ${position} of ${sizeBytes} bytes`);
-    this.position += bytes;
-    const data = buffer.subarray(0, bytes);
-    this.hash.update(data);
-    return chunk.framed(data);
   }
 }
 
@@ -173,8 +150,9 @@ class SnapshotCall {
       bytesMax: replyBytesMax,
       onMessage: () => undefined,
     });
-    this.completed = this.waitForStatus(route.signal);
-    this.opened = this.waitForOpen(route);
+    this.call.cancelOnAbortOrTimeout(route.signal, route.clock, route.openTimeoutMs);
+    this.completed = this.waitForStatus();
+    this.opened = Promise.race([this.call.opened, this.completed]).then(() => this.check());
   }
 
   /**
@@ -214,22 +192,11 @@ class SnapshotCall {
     return peerError;
   }
 
-  private async waitForStatus(signal: AbortSignal): Promise<void> {
-    const stopListening = onAbort(signal, () => this.call.cancel("closed"));
+  private async waitForStatus(): Promise<void> {
     const { code, message } = await this.call.ended;
-    stopListening();
     if (code !== Code.OK) this.failure ??= new SnapshotSendError(message);
     this.isOver = true;
     for (const end of this.waiting) end();
-  }
-
-  private async waitForOpen({ clock, openTimeoutMs }: SnapshotRoute): Promise<void> {
-    const stop = clock.after(openTimeoutMs, () =>
-      this.call.cancel(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
-    );
-    await Promise.race([this.call.opened, this.completed]);
-    stop();
-    this.check();
   }
 }
 
