@@ -36,7 +36,7 @@ export class RangeThreadClient {
     if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
       return false;
     this.inFlight += 1;
-    this.opened().call("read", { request, continuation: chunk }, (result) => {
+    this.options.owner.attach(this.options.thread).call("read", { request, continuation: chunk }, (result) => {
       this.inFlight -= 1;
       this.options.onRead();
       done(result);
@@ -51,7 +51,7 @@ export class RangeThreadClient {
   readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
     if (this.closed) return done(undefined);
     this.wholeReads += 1;
-    this.opened().call("readWhole", { read, caller }, (outcome) => {
+    this.options.owner.attach(this.options.thread).call("readWhole", { read, caller }, (outcome) => {
       this.wholeReads -= 1;
       this.options.onRead();
       done(outcome);
@@ -61,11 +61,5 @@ export class RangeThreadClient {
   close(done: () => void): void {
     this.closed = true;
     this.options.thread.close(done);
-  }
-
-  private opened(): ThreadLink<RangeWork> {
-    const { owner, thread } = this.options;
-    owner.attach(thread);
-    return thread;
   }
 }

@@ -56,10 +56,11 @@ export class StateFileOwner {
   }
 
   /** Call before each request that reads the state. Makes the thread a reader of the current file, and of the files that replace it. */
-  attach(thread: ReaderThread): void {
-    if (this.readers.has(thread)) return;
+  attach<Thread extends ReaderThread>(thread: Thread): Thread {
+    if (this.readers.has(thread)) return thread;
     this.readers.add(thread);
     thread.call("open", this.location, this.opening.start());
+    return thread;
   }
 
   /** Passes new slots for memtables on to the readers. */

@@ -82,43 +82,17 @@ export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): P
 }
 
 function openState(
-  { store, helper, ranges, costs, latch }: SpawnedThreads,
+  threads: SpawnedThreads,
   options: ThreadsOptions,
   initial: InitialState,
   done: (state: StateRunner) => void,
 ): void {
-  const { observer } = options;
   const recent = sharedRecentMemory();
   const activity = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const stateOptions = { ...options.state(initial), recent, activity, defersCheckpoint: true, keepsReplacedFile: true };
-  const { dir, file } = stateOptions;
-  const onFailure = (failure: unknown): void => latch.fail(failure);
-  store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
+  threads.store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
     addNewTables(recent, tables ?? []);
-    const owner = new StateFileOwner({ dir, file, recent });
-    const onRead = (): void => reader.invalidate("no auth");
-    const rangeWorker = new RangeThreadClient({ thread: ranges, owner, onRead });
-    const costWorker = new RangeThreadClient({ thread: costs, owner, onRead });
-    const reader = openStateReader({
-      dir,
-      file,
-      recent,
-      onFailure,
-      afterIteration: setImmediate,
-      rangeOnWorker: (...range) => rangeWorker.read(...range),
-      readOnWorker: (read, ...rest) => (read.kind === "cost" ? costWorker : rangeWorker).readWhole(read, ...rest),
-    });
-    const state = new ThreadedState({
-      store,
-      helper,
-      rangeWorker,
-      costWorker,
-      owner,
-      reader,
-      opened: stateOptions,
-      observer,
-      onFailure,
-    });
+    const state = new ThreadedState(threads, stateOptions, options.observer);
     if (pages >= checkpointFramesMin) state.truncateWal();
     done(state);
   });
@@ -153,25 +127,19 @@ export class SpawnedThreads {
   }
 }
 
-interface ThreadedStateOptions {
-  readonly store: ThreadLink<StoreWork>;
-  readonly helper: ThreadLink<HelperWork>;
-  readonly rangeWorker: RangeThreadClient;
-  readonly costWorker: RangeThreadClient;
-  readonly owner: StateFileOwner;
-  readonly reader: StateReaderHandle;
-  /** The options with which the state was opened. */
-  readonly opened: StateThreadOptions & { readonly recent: RecentMemory; readonly activity: Int32Array };
-  readonly observer: WorkObserver | undefined;
-  /** Called when an operation on the main thread fails. The process must then exit. */
-  readonly onFailure: (failure: unknown) => void;
-}
+/** The options with which the store thread has opened the state. */
+type OpenedState = StateThreadOptions & { readonly recent: RecentMemory; readonly activity: Int32Array };
 
 class ThreadedState implements StateRunner {
   readonly reader: StateReader;
-  private readonly options: ThreadedStateOptions;
-  /** The data directory. */
-  private readonly dir: string;
+  private readonly threads: SpawnedThreads;
+  private readonly opened: OpenedState;
+  private readonly observer: WorkObserver | undefined;
+  private readonly owner: StateFileOwner;
+  private readonly rangeWorkers: readonly RangeThreadClient[];
+  private readonly handle: StateReaderHandle;
+  /** Called when an operation on the main thread fails. The process must then exit. */
+  private readonly onFailure = (failure: unknown): void => this.threads.latch.fail(failure);
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
   private readonly copyPolicy = new CopyPolicy();
@@ -187,26 +155,42 @@ class ThreadedState implements StateRunner {
   private readonly writeBacks = new Set<WriteBack>();
   private readonly reports = new Set<Promise<void>>();
 
-  constructor(options: ThreadedStateOptions) {
-    this.options = options;
-    this.reader = options.reader.reader;
-    this.dir = options.opened.dir;
+  constructor(threads: SpawnedThreads, opened: OpenedState, observer: WorkObserver | undefined) {
+    const { dir, file, recent } = opened;
+    this.threads = threads;
+    this.opened = opened;
+    this.observer = observer;
+    this.owner = new StateFileOwner({ dir, file, recent });
+    const onRead = (): void => this.handle.invalidate("no auth");
+    const rangeWorker = new RangeThreadClient({ thread: threads.ranges, owner: this.owner, onRead });
+    const costWorker = new RangeThreadClient({ thread: threads.costs, owner: this.owner, onRead });
+    this.rangeWorkers = [rangeWorker, costWorker];
+    this.handle = openStateReader({
+      dir,
+      file,
+      recent,
+      onFailure: this.onFailure,
+      afterIteration: setImmediate,
+      rangeOnWorker: (...range) => rangeWorker.read(...range),
+      readOnWorker: (read, ...rest) => (read.kind === "cost" ? costWorker : rangeWorker).readWhole(read, ...rest),
+    });
+    this.reader = this.handle.reader;
     this.checkpoints = this.checkpointsOfFile();
-    this.readPoints = new ReadPoints(options.store, () => this.checkpoints);
+    this.readPoints = new ReadPoints(threads.store, () => this.checkpoints);
   }
 
   get file(): string {
-    return this.options.owner.file;
+    return this.owner.file;
   }
 
   applyingMs(): number {
     const [oldestMs] = this.appliesMs;
-    const isApplying = Atomics.load(this.options.opened.activity, 0) !== storeActivity.other;
+    const isApplying = Atomics.load(this.opened.activity, 0) !== storeActivity.other;
     return isApplying && oldestMs !== undefined ? performance.now() - oldestMs : 0;
   }
 
   isWritingLog(): boolean {
-    return Atomics.load(this.options.opened.activity, 0) === storeActivity.writingLogInApply;
+    return Atomics.load(this.opened.activity, 0) === storeActivity.writingLogInApply;
   }
 
   private get closing(): boolean {
@@ -218,16 +202,15 @@ class ThreadedState implements StateRunner {
     const nowMs = performance.now();
     this.appliesMs.push(nowMs);
     this.copyPolicy.applied(packed.byteLength, nowMs);
-    this.options.store.call(
+    this.threads.store.call(
       "apply",
       packed,
       (written) => {
         this.appliesMs.shift();
         const { applied, durationMs, times } = this.wrote(written);
-        this.options.observer?.stateApplied({ entries, durationMs, times });
-        const { reader } = this.options;
-        const batch = unpackApplied(applied, reader);
-        reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
+        this.observer?.stateApplied({ entries, durationMs, times });
+        const batch = unpackApplied(applied, this.handle);
+        this.handle.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
         done(batch);
       },
       [packed],
@@ -236,45 +219,44 @@ class ThreadedState implements StateRunner {
 
   commit(done: () => void): void {
     if (!this.hasUncommitted) return done();
-    this.options.store.call("commit", undefined, (written) => {
+    this.threads.store.call("commit", undefined, (written) => {
       this.wrote(written);
       done();
     });
   }
 
   mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void {
-    this.options.store.call("mergeStep", keysMax, (written) => done(this.wrote(written)));
+    this.threads.store.call("mergeStep", keysMax, (written) => done(this.wrote(written)));
   }
 
   /** Takes note of what the store thread's work has changed, and returns the work's result. */
   private wrote<Result>({ result, pages, tables }: Written<Result>): Result {
-    const { opened, owner } = this.options;
     this.hasUncommitted = pages === undefined;
     if (pages !== undefined) {
       // Any commit makes `commit` return at once, so the next read must not use an earlier snapshot.
-      this.options.reader.invalidate("no auth");
+      this.handle.invalidate("no auth");
       this.checkpoints.changed(pages);
     }
     if (tables === undefined || this.closing) return result;
-    addNewTables(opened.recent, tables);
-    owner.addTables(tables);
+    addNewTables(this.opened.recent, tables);
+    this.owner.addTables(tables);
     return result;
   }
 
   makeDurable(done: (appliedIndex: number) => void): void {
-    this.options.store.call("makeDurable", undefined, done);
+    this.threads.store.call("makeDurable", undefined, done);
   }
 
   compactStep(request: CompactionStep, done: (progress: CompactionProgress) => void): void {
-    this.options.store.call("compactStep", request, (written) => {
+    this.threads.store.call("compactStep", request, (written) => {
       const { more, step } = this.wrote(written);
-      this.options.observer?.compactedStep(step);
+      this.observer?.compactedStep(step);
       done({ more, durationMs: step.durationMs });
     });
   }
 
   check(rowsMax: number, done: (step: TimedCheck) => void): void {
-    this.runOnHelper(() => this.options.helper.call("check", rowsMax, done));
+    this.owner.attach(this.threads.helper).call("check", rowsMax, done);
   }
 
   checkpoint(): void {
@@ -286,7 +268,7 @@ class ThreadedState implements StateRunner {
   }
 
   walBytes(): number {
-    return walFileBytes(join(this.dir, this.file));
+    return walFileBytes(join(this.opened.dir, this.file));
   }
 
   exportTo(path: string, done: (result: StateSummary | ExportFailed) => void, use?: CopyUse): void {
@@ -301,61 +283,62 @@ class ThreadedState implements StateRunner {
     const writeBack = new WriteBack(path);
     this.writeBacks.add(writeBack);
     // The WAL grows during the copy. An automatic checkpoint would then move all of it at once, on the thread that applies entries.
-    this.options.store.call("checkpoint", "suspend", () => undefined);
+    this.threads.store.call("checkpoint", "suspend", () => undefined);
     const isThrottled = this.copyPolicy.startCopy(this.reader.size().inUseBytes, performance.now());
     const signals = isThrottled ? this.copyPolicy.signals : undefined;
     if (isThrottled && use === "replacement") this.checkpoints.postpone();
-    this.options.helper.call("exportTo", { path, signals }, (outcome) => {
+    this.threads.helper.call("exportTo", { path, signals }, (outcome) => {
       this.writeBacks.delete(writeBack);
       this.checkpoints.copied();
-      const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
+      const report = this.report(finishExport(path, writeBack, outcome), done).finally(() =>
+        this.reports.delete(report),
+      );
       this.reports.add(report);
     });
   }
 
   applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
     const packed = packEntries(entries);
-    const request = { ...step, copy: this.options.opened, entries: packed };
-    this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
+    const request = { ...step, copy: this.opened, entries: packed };
+    this.threads.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
   }
 
   syncCopy(pace: CopyPace, done: (failure: ExportFailed | undefined) => void): void {
-    this.options.helper.call("syncCopy", pace, (failure) => done(exportFailure(failure)));
+    this.threads.helper.call("syncCopy", pace, (failure) => done(exportFailure(failure)));
   }
 
   leaveCopy(done: () => void): void {
     this.checkpoints.truncateSoon();
-    this.options.helper.call("leaveCopy", undefined, done);
+    this.threads.helper.call("leaveCopy", undefined, done);
   }
 
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void {
-    this.commitAndRunOnHelper(() => this.options.helper.call("hashKv", revision, done));
+    this.commitAndRunOnHelper(() => this.threads.helper.call("hashKv", revision, done));
   }
 
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void {
-    this.runOnHelper(() => this.options.helper.call("hashCompaction", compaction, done));
+    this.owner.attach(this.threads.helper).call("hashCompaction", compaction, done);
   }
 
   hashAll(done: (hash: number) => void): void {
-    this.commitAndRunOnHelper(() => this.options.helper.call("hashAll", undefined, done));
+    this.commitAndRunOnHelper(() => this.threads.helper.call("hashAll", undefined, done));
   }
 
   receive(path: string, done: (reception: StateFileCheck) => void, known?: KnownChange): void {
-    this.options.helper.call("receive", [path, known], done);
+    this.threads.helper.call("receive", [path, known], done);
   }
 
   /** Switches to another state file. Reads are not interrupted: they use the old file until the new file is open. */
   open(file: string, done: () => void): void {
-    const { store, reader, owner } = this.options;
-    const { checkpoints } = this;
+    const { checkpoints, owner, handle } = this;
     checkpoints.stop();
-    store.call("switchFile", file, (written) => {
+    this.threads.store.call("switchFile", file, (written) => {
       this.wrote(written);
       // Releasing the old file's descriptors drops its SQLite locks and truncates it, so wait until every reader has switched files.
       checkpoints.retainDescriptors();
       owner.replace(file, () => checkpoints.releaseDescriptors());
       this.checkpoints = this.checkpointsOfFile();
-      reader.switchFile(file);
+      handle.switchFile(file);
       checkpoints.releaseFiles();
       done();
     });
@@ -363,16 +346,15 @@ class ThreadedState implements StateRunner {
 
   /** Closes all SQLite connections. The writing connection is closed last, because otherwise SQLite would not checkpoint the entire WAL. */
   close(done: () => void): void {
-    const { helper, rangeWorker, costWorker, owner } = this.options;
     this.stopping.abort();
-    owner.detachAll();
+    this.owner.detachAll();
     this.copyPolicy.stop();
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
     // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
-    for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
-    const closed = [rangeWorker, costWorker].map((worker) => new Promise<void>((resolve) => worker.close(resolve)));
-    void Promise.all(closed).then(() => helper.close(() => void this.closeState(readsEnded, done)));
+    for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.onFailure);
+    const closed = this.rangeWorkers.map((worker) => new Promise<void>((resolve) => worker.close(resolve)));
+    void Promise.all(closed).then(() => this.threads.helper.close(() => void this.closeState(readsEnded, done)));
   }
 
   private async closeState(readsEnded: Promise<void>, done: () => void): Promise<void> {
@@ -382,40 +364,36 @@ class ThreadedState implements StateRunner {
       this.checkpoints.releaseFiles();
       done();
     };
-    this.options.store.close(closed, () => this.options.reader.close());
+    this.threads.store.close(closed, () => this.handle.close());
   }
 
   private checkpointsOfFile(): Checkpoints {
-    const { store, helper, opened, onFailure } = this.options;
+    const { store, helper } = this.threads;
     return new Checkpoints({
-      path: join(this.dir, this.file),
-      syncs: opened.unsafeNoFsync !== true,
-      checkpointMost: (done) => this.runOnHelper(() => helper.call("checkpoint", undefined, done)),
+      path: join(this.opened.dir, this.file),
+      syncs: this.opened.unsafeNoFsync !== true,
+      checkpointMost: (done) => this.owner.attach(helper).call("checkpoint", undefined, done),
       checkpointRest: (part, done) => store.call("checkpoint", part, done),
       closing: this.stopping.signal,
-      onFailure,
+      onFailure: this.onFailure,
     });
   }
 
   /** Reports the result of an export once the copy is synced and closed. */
-  private async report(copy: WrittenCopy, done: (result: StateSummary | ExportFailed) => void): Promise<void> {
+  private async report<Result>(finished: Promise<Result>, done: (result: Result) => void): Promise<void> {
     try {
-      done(await finishExport(copy));
+      done(await finished);
     } catch (error) {
-      this.options.onFailure(error);
+      this.onFailure(error);
     }
   }
 
-  /** Submits work that reads the state file to the helper thread. */
-  private runOnHelper(work: () => void): void {
-    this.options.owner.attach(this.options.helper);
-    work();
-  }
-
-  /** Like `runOnHelper`, for work that must see every applied batch. The helper thread reads only committed ones. */
+  /** Submits work that must see every applied batch. The helper thread reads only committed ones. */
   private commitAndRunOnHelper(work: () => void): void {
     this.commit(() => {
-      if (!this.closing) this.runOnHelper(work);
+      if (this.closing) return;
+      this.owner.attach(this.threads.helper);
+      work();
     });
   }
 }
@@ -424,18 +402,15 @@ function exportFailure(message: string | undefined): ExportFailed | undefined {
   return message === undefined ? undefined : new ExportFailed(message);
 }
 
-/** A copy that the helper has finished writing. */
-interface WrittenCopy {
-  readonly path: string;
-  readonly writeBack: WriteBack;
-  readonly outcome: ExportOutcome;
-}
-
 /**
  * Stops syncing the copy and returns the export's result. A full disk is returned as ExportFailed. Any other sync failure throws
  * StorageFailure, because the contents of the disk are then unknown.
  */
-async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<StateSummary | ExportFailed> {
+async function finishExport(
+  path: string,
+  writeBack: WriteBack,
+  outcome: ExportOutcome,
+): Promise<StateSummary | ExportFailed> {
   try {
     await writeBack.stop();
   } catch (error) {
