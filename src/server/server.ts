@@ -154,7 +154,9 @@ export async function startServerWith(
       member.start();
       version.start();
       const starting = abortOnRemoval(signal, member);
-      await publishMember({ ...options, signal: starting }, member, ports);
+      // Client connections wait until the member's name and client URLs are published.
+      const clientUrls = ports.advertised(config.advertiseClientUrls);
+      await publish({ ...member, logger: logger.in("publish"), name: config.name, clientUrls, signal: starting });
       await storeAddressIfAlone(options, member, known !== undefined);
       await extension.beforeServing?.(member, starting);
       await version.known();
@@ -165,7 +167,25 @@ export async function startServerWith(
       // The member serves during this defragmentation, whereas etcd defragments before it starts.
       if (config.bootstrapDefragBytes > 0) member.replica.space.policy.startupFreeBytes = config.bootstrapDefragBytes;
       extension.onReady?.(member.replica);
-      return toRunningServer({ member, ports, version, authentication, disks, tracing, attached, backup });
+      let closing: Promise<void> | undefined;
+      const close = async (): Promise<void> => {
+        version.stop();
+        backup?.prepareToStop();
+        await disks.stop();
+        await member.handOver();
+        await ports.close();
+        await backup?.stop();
+        await attached?.stop();
+        await tracing?.close();
+        await authentication.close();
+        await member.close();
+      };
+      return {
+        clientUrls: ports.clientUrls,
+        metricsUrls: ports.metricsUrls,
+        removed: member.removed,
+        close: () => (closing ??= close()),
+      };
     } catch (error) {
       version.stop();
       await backup?.stop();
@@ -258,22 +278,6 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   return { ...ports, close: () => ports.close().finally(() => audit.flush()) };
 }
 
-/** Publishes the member's name and client URLs to the cluster. Client connections wait until this has finished. */
-async function publishMember(
-  { config, logger, signal }: StartOptions & { readonly signal: AbortSignal },
-  { replica, clock }: Member,
-  ports: ClientPorts,
-): Promise<void> {
-  await publish({
-    replica,
-    clock,
-    logger: logger.in("publish"),
-    name: config.name,
-    clientUrls: ports.advertised(config.advertiseClientUrls),
-    signal,
-  });
-}
-
 /** The only member hands its stored peer URLs to newcomers, so they must be right before it serves. */
 async function storeAddressIfAlone(
   { config, logger }: StartOptions,
@@ -318,48 +322,6 @@ function createDiskMonitor({ config, logger, onFatal }: StartOptions, metrics: M
     // With `--unsafe-no-fsync`, the data may be lost anyway.
     reservesSpace: !config.unsafeNoFsync,
   });
-}
-
-interface RunningParts {
-  readonly member: Member;
-  readonly ports: ClientPorts;
-  readonly version: ClusterVersion;
-  readonly authentication: Authentication;
-  readonly disks: DiskMonitor;
-  readonly tracing: Tracing | undefined;
-  readonly attached: RunningExtension | undefined;
-  readonly backup: ContinuousBackup | undefined;
-}
-
-function toRunningServer({
-  member,
-  ports,
-  version,
-  authentication,
-  disks,
-  tracing,
-  attached,
-  backup,
-}: RunningParts): RunningServer {
-  let closing: Promise<void> | undefined;
-  const close = async (): Promise<void> => {
-    version.stop();
-    backup?.prepareToStop();
-    await disks.stop();
-    await member.handOver();
-    await ports.close();
-    await backup?.stop();
-    await attached?.stop();
-    await tracing?.close();
-    await authentication.close();
-    await member.close();
-  };
-  return {
-    clientUrls: ports.clientUrls,
-    metricsUrls: ports.metricsUrls,
-    removed: member.removed,
-    close: () => (closing ??= close()),
-  };
 }
 
 function apiLimits(config: ServerConfig): ApiLimits {

@@ -22,7 +22,7 @@ export class CompactionHashes {
   private readonly cached = new Map<number, HashResult>();
   /** Compactions that have not been hashed yet, oldest first. */
   private readonly due: Compaction[] = [];
-  private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
+  private waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
 
   constructor(state: Pick<StateRunner, "hashCompaction" | "reader">, isEnabled: boolean) {
     this.state = state;
@@ -69,8 +69,7 @@ export class CompactionHashes {
     const [oldest] = this.cached.keys();
     if (oldest !== undefined && this.cached.size > cachedHashesMax) this.cached.delete(oldest);
     const matching = this.waiting.filter((waiter) => waiter.revision === revision);
-    const others = this.waiting.filter((waiter) => waiter.revision !== revision);
-    this.waiting.splice(0, this.waiting.length, ...others);
+    this.waiting = this.waiting.filter((waiter) => waiter.revision !== revision);
     for (const { reply } of matching) reply(hash);
   }
 }

@@ -4,6 +4,7 @@
  * injected clock.
  */
 import { WireError } from "../../../proto/status.js";
+import { pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { RaftCore } from "../raft/core.js";
@@ -256,7 +257,7 @@ export async function publish(options: PublishOptions): Promise<void> {
       // Do not log the failure if the member is paused for lack of disk space. The pause has already been logged.
       if (replica.status().paused !== true)
         logger.warn("failed to publish local member to cluster through raft", fields);
-      await new Promise<void>((resolve) => clock.after(retryMs, resolve));
+      await pause(clock, retryMs);
       signal.throwIfAborted();
     }
   }

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
-import { onAbort } from "../../base/async/abort.js";
+import { unlessAborted } from "../../base/async/abort.js";
 import { isError } from "../../base/error-values.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -189,7 +189,8 @@ async function* queryClusterViews(options: BootstrapOptions, limits: QueryLimits
   try {
     while (pending.size > 0) {
       if (enough?.() === true) cancel ??= clock.after(objectionMs, () => late.abort());
-      const reply = await orUndefined(Promise.race(pending.values()), lateOrStopped);
+      // A failed query resolves with its error, so only the signal can reject here.
+      const reply = await unlessAborted(Promise.race(pending.values()), lateOrStopped).catch(() => undefined);
       signal.throwIfAborted();
       if (reply === undefined) return;
       const { url, response, error } = reply;
@@ -217,14 +218,6 @@ function queryPeers({ config, requestPeer }: BootstrapOptions, timeoutMs: number
       ),
     ]),
   );
-}
-
-/** Resolves with the result of `work`, or with undefined as soon as the signal aborts. */
-export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    const stopListening = onAbort(signal, () => resolve(undefined));
-    work.then(resolve, reject).finally(stopListening);
-  });
 }
 
 function describe(response: Answer | undefined, error: unknown): string {

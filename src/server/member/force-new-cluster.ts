@@ -3,6 +3,7 @@
  * other members have a quorum. The Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
  */
 import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
+import { unlessAborted } from "../../base/async/abort.js";
 import { systemRandom } from "../../runtime/clock.js";
 import type { PeerOptions } from "../peer/types.js";
 import { majority } from "../raft/membership.js";
@@ -16,7 +17,7 @@ import {
 import type { Identity } from "../raft-log/types.js";
 import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
-import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
+import type { BootstrapOptions } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 import { clearLostEntries } from "./lost-entries-record.js";
 
@@ -131,7 +132,7 @@ async function fetchViews(options: BootstrapOptions, { clusterId }: Identity, ur
       logger.info("a member of the old cluster did not respond", { "peer-url": url, error });
     }
   });
-  await orUndefined(Promise.all(queries), signal);
+  await unlessAborted(Promise.all(queries), signal);
   signal.throwIfAborted();
   return views;
 }

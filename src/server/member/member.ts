@@ -5,6 +5,7 @@
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../base/async/cancellation.js";
+import { WakeUp } from "../../base/async/wake-up.js";
 import { memberVersion } from "../../base/versions.js";
 import { type Clock, systemClock, systemRandom } from "../../runtime/clock.js";
 import type { FileReserve } from "../../runtime/file-descriptor-reserve.js";
@@ -34,7 +35,7 @@ import type { Applied } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { AppliedBatch } from "../workers/runner-interfaces.js";
 import type { Durable } from "../workers/threaded-runners.js";
-import { assembleMember, createCore, type FirstElectionOptions, startEarlyElection } from "./assemble.js";
+import { assembleMember, createCore, startEarlyElection } from "./assemble.js";
 import {
   type BootstrapOptions,
   type BootstrapPlan,
@@ -132,10 +133,11 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
     const origin = await updateOrigin(options, opened);
     assertNoLostEntries(memberPlace(options, opened));
-    const removals = removalsFromState(opened.durable);
-    peers = await listenForPeers(options, opened, removals, origin);
+    // The connections of removed members are rejected. The state identifies them only until the replica has been created.
+    let removals: Pick<LocalReplica, "isRemoved"> = opened.durable.state.reader;
+    peers = await listenForPeers(options, opened, (id) => removals.isRemoved(id), origin);
     const member = assemble(options, opened, peers);
-    removals.isRemoved = (id) => member.replica.isRemoved(id);
+    removals = member.replica;
     return { ...member, origin };
   } catch (error) {
     await peers?.close();
@@ -179,16 +181,6 @@ async function updateOrigin(
 
 function memberPlace({ known }: MemberOptions, { dir, durable }: Opened): MemberPlace {
   return { dir, memberId: durable.initial.identity.memberId, isManaged: known !== undefined };
-}
-
-/** Identifies removed members, whose connections are rejected. */
-interface Removals {
-  isRemoved: (id: bigint) => boolean;
-}
-
-/** Looks up removed members in the state. Used only until the replica has been created. */
-function removalsFromState({ state }: Durable): Removals {
-  return { isRemoved: (id) => state.reader.isRemoved(id) };
 }
 
 /** Returns the directory that holds a member's log and state. */
@@ -314,7 +306,7 @@ const frameOverheadBytes = mebibyte;
 function listenForPeers(
   options: MemberOptions,
   opened: Opened,
-  removals: Removals,
+  isRemoved: (id: bigint) => boolean,
   origin: string | undefined,
 ): Promise<PeerNetwork> {
   const { config, logger, metrics, security, reserve, onFatal } = options;
@@ -339,14 +331,15 @@ function listenForPeers(
     random: systemRandom,
     logger,
     electionMs: config.electionTimeoutMs,
-    isRemoved: (id) => removals.isRemoved(id),
+    isRemoved,
     frameBytesMax: Math.max(frameBytesMin, config.maxRequestBytes + frameOverheadBytes),
     observer: observePeers(metrics, memberId),
   });
 }
 
 function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): Omit<Member, "origin"> {
-  const removal = deferred();
+  const { heartbeatIntervalMs: heartbeatMs, electionTimeoutMs: electionMs } = options.config;
+  const removal = new WakeUp();
   const files = snapshotFilesIn(opened.dir, options.logger);
   const revisionHistory = new RevisionHistoryFile(opened.dir, options.logger);
   const assembled = assembleMember({
@@ -356,7 +349,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     peers,
     // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
-    onRemoved: removal.resolve,
+    onRemoved: () => removal.wake(),
     recordLostEntries: ({ kind, message }) => recordLostEntries(memberPlace(options, opened), kind, message),
   });
   const { replica, hub } = assembled;
@@ -368,17 +361,17 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     hub,
     peers,
     clock: systemClock,
-    removed: removal.promise,
+    removed: removal.wait(),
     start: () => {
       assembled.start();
       if (options.config.initialElectionTickAdvance)
-        stopElection = startEarlyElection(electionOptions(options, replica, peers));
+        stopElection = startEarlyElection({ replica, peers, clock: systemClock, heartbeatMs, electionMs });
     },
     handOver: async () => {
       if (replica.status().role !== "leader") return;
       await replica.handOver();
       if (replica.status().role === "leader") return; // no other member can take over
-      shutdownGrace = pause(systemClock, graceHeartbeats * options.config.heartbeatIntervalMs);
+      shutdownGrace = pause(systemClock, graceHeartbeats * heartbeatMs);
     },
     close: async () => {
       stopElection?.();
@@ -398,11 +391,6 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
  * forward proposals to the member. The member sends those proposals back, so that the peers can resend them to the new leader.
  */
 const graceHeartbeats = 2;
-
-function electionOptions({ config }: MemberOptions, replica: LocalReplica, peers: PeerNetwork): FirstElectionOptions {
-  const { heartbeatIntervalMs, electionTimeoutMs } = config;
-  return { replica, peers, clock: systemClock, heartbeatMs: heartbeatIntervalMs, electionMs: electionTimeoutMs };
-}
 
 /** Returns the dependencies of `assembleMember`, except the files and the peer connections. */
 function memberDependencies(
@@ -430,7 +418,9 @@ function memberDependencies(
     autoCompaction: config.autoCompaction,
     autoMaintenance: config.autoMaintenance,
     quotaBackendBytes: config.quotaBackendBytes,
-    ...corruptionChecks(config),
+    corruptCheckIntervalMs: config.corruptCheckIntervalMs,
+    compactHashCheckIntervalMs: config.compactHashCheckIntervalMs,
+    scrubIntervalMs: config.scrubIntervalMs,
     dataDir: dir,
     diskSpace: () => diskSpace(dir),
     watch: {
@@ -451,17 +441,6 @@ function memberDependencies(
     onFatal,
     observer: observeReplica({ metrics, logger: logger.in("apply"), slowApplyMs: config.slowApplyMs }),
   };
-}
-
-function corruptionChecks({ corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs }: ServerConfig) {
-  return { corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs };
-}
-
-/** Replacement for `Promise.withResolvers`, which Node 20 does not have. */
-function deferred(): { readonly promise: Promise<void>; readonly resolve: () => void } {
-  let settle: (() => void) | undefined;
-  const promise = new Promise<void>((resolve) => (settle = resolve));
-  return { promise, resolve: () => settle?.() };
 }
 
 /** The request timeout is this value plus two election timeouts. */

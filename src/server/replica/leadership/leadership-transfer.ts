@@ -32,7 +32,7 @@ interface WaitLimits {
 
 export class LeadershipTransfer {
   private readonly options: LeadershipTransferOptions;
-  private waiting: (() => void)[] = [];
+  private readonly waiting: (() => void)[] = [];
 
   constructor(options: LeadershipTransferOptions) {
     this.options = options;
@@ -75,9 +75,7 @@ export class LeadershipTransfer {
 
   /** Wakes all waiters. Called on every role change. */
   roleChanged(): void {
-    const { waiting } = this;
-    this.waiting = [];
-    for (const wake of waiting) wake();
+    for (const wake of this.waiting.splice(0)) wake();
   }
 
   /** Returns the best transfer target: the longest-connected voter that has all or nearly all of the log and enough disk space. */

@@ -188,9 +188,7 @@ export class MembershipChanges implements MembershipControl {
       const { leader } = core;
       if (leader === undefined) this.waitOrRefuse(request, startedMs);
       else {
-        const outcome = await (leader === memberId
-          ? this.decideAsLeader(request, signal)
-          : this.forwardToLeader(leader, request, signal));
+        const outcome = await this.decideAt(leader, request, signal);
         if (outcome !== undefined) {
           // A removed member may never apply its own removal, so do not wait in that case.
           const applies = request.kind !== "remove" || request.id !== memberId;
@@ -213,30 +211,26 @@ export class MembershipChanges implements MembershipControl {
     if (request.kind === "promote" && waitedMs >= limits.requestTimeoutMs) throw new WireError(status.NoLeader);
   }
 
-  /** Returns undefined if this member is no longer the leader. */
-  private async decideAsLeader(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
+  /** Returns undefined if `leader`, which may be this member, turns out not to be the leader. A retry is then safe. */
+  private async decideAt(
+    leader: bigint,
+    request: ChangeRequest,
+    signal: AbortSignal,
+  ): Promise<DecidedChange | undefined> {
     try {
-      return await this.decide(request, signal);
+      if (leader === this.options.memberId) return await this.decide(request, signal);
+      return await this.forwardToLeader(leader, request, signal);
     } catch (error) {
       if (isNotLeader(error)) return undefined;
       throw error;
     }
   }
 
-  /** Forwards the change to `leader`. Returns undefined if that member turns out not to be the leader; a retry is then safe. */
-  private async forwardToLeader(
-    leader: bigint,
-    request: ChangeRequest,
-    signal: AbortSignal,
-  ): Promise<DecidedChange | undefined> {
+  private async forwardToLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange> {
     const response = await this.callLeader(leader, request, signal);
     if (response === "applied") return { index: this.options.core.appliedIndex, added: undefined };
     const { kind } = response;
-    if (kind?.$case === "failure") {
-      const failure = failureToError(kind.value);
-      if (isNotLeader(failure)) return undefined;
-      throw failure;
-    }
+    if (kind?.$case === "failure") throw failureToError(kind.value);
     if (kind?.$case !== "memberChange") throw new WireError(status.Timeout);
     return { index: Number(kind.value.index), added: kind.value.added };
   }

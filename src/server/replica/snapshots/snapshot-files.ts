@@ -35,7 +35,7 @@ export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): Loca
     create: async (name) => {
       remove(name);
       const file = await open(join(dir, name), "wx", fileMode);
-      return new LocalFileWriter(file, { dir, name, remove });
+      return new LocalFileWriter(file, dir, () => remove(name));
     },
     open: async (name) => createReader(await open(join(dir, name), "r")),
     settled: () => removals.settled(),
@@ -127,15 +127,10 @@ class Removals {
   }
 }
 
-interface FileOptions {
-  readonly dir: string;
-  readonly name: string;
-  readonly remove: (name: string) => void;
-}
-
 class LocalFileWriter implements FileWriter {
   private readonly file: FileHandle;
-  private readonly options: FileOptions;
+  private readonly dir: string;
+  private readonly remove: () => void;
   /** Double buffering: `filling` collects incoming data while `spare` is being written. */
   private filling = Buffer.allocUnsafeSlow(writeBytes);
   private spare = Buffer.allocUnsafeSlow(writeBytes);
@@ -143,9 +138,10 @@ class LocalFileWriter implements FileWriter {
   /** The write in flight, including its fsync. */
   private written: Promise<void> = Promise.resolve();
 
-  constructor(file: FileHandle, options: FileOptions) {
+  constructor(file: FileHandle, dir: string, remove: () => void) {
     this.file = file;
-    this.options = options;
+    this.dir = dir;
+    this.remove = remove;
   }
 
   async write(chunk: Uint8Array): Promise<void> {
@@ -166,7 +162,7 @@ class LocalFileWriter implements FileWriter {
     } finally {
       await this.file.close();
     }
-    const directory = await open(this.options.dir, "r");
+    const directory = await open(this.dir, "r");
     try {
       await syncHandle(directory);
     } finally {
@@ -178,7 +174,7 @@ class LocalFileWriter implements FileWriter {
     // Wait for the pending write, but ignore its result, because the file is being deleted.
     await Promise.allSettled([this.written]);
     await this.file.close();
-    this.options.remove(this.options.name);
+    this.remove();
   }
 
   /** Waits for the previous write, then starts writing the buffered data. Rejects if the previous write failed. */
