@@ -1,7 +1,7 @@
 /** The `doctor` checks for members that have moved, copies of a data directory, and slow DNS lookups between members. */
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, found, listed, metricOf } from "./check-support.js";
+import { type Check, findPerMember, found, listed, metricOf } from "./check-support.js";
 import type { Finding, MemberFacts } from "./facts-and-findings.js";
 
 interface Problem {
@@ -77,7 +77,6 @@ function slowLookup(member: MemberFacts): Finding | undefined {
   if (seconds < slowLookupSeconds) return undefined;
   return {
     level: "warning",
-    member: memberName(member),
     what: `The last DNS lookup of a peer took ${seconds.toFixed(1)} s on member ${memberName(member)}`,
     meaning: "A name server is slow or down. A restarted member takes that much longer to rejoin.",
     help: "On that machine, time 'getent hosts PEER-HOST', and fix or remove the failing name server in /etc/resolv.conf.",
@@ -88,5 +87,5 @@ export const addressChecks: readonly Check[] = [
   { name: "member-moved", needs: "more", run: moved },
   { name: "member-address-refused", needs: "more", run: refused },
   { name: "member-copied", needs: "more", run: duplicate },
-  { name: "dns-slow", needs: "more", run: ({ members }) => found(...members.map(slowLookup)) },
+  { name: "dns-slow", needs: "more", run: ({ members }) => findPerMember(members, slowLookup) },
 ];

@@ -2,7 +2,7 @@
 import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { type BackupFault, fetchBackupState, findBackupFaults } from "./backup-status.js";
-import { type Check, found, noFindings, skipped } from "./check-support.js";
+import { type Check, found, metricOf, noFindings, skipped } from "./check-support.js";
 import { type Facts, type Finding, known, type MemberFacts, unknown } from "./facts-and-findings.js";
 
 /** `endpoint` is that of a member with a quorum. If the listing of the object store takes too long, uses the status without it. */
@@ -26,14 +26,13 @@ export async function fetchBackup(
 }
 
 /** Metrics need neither a quorum nor the root role. */
-function hasBackupUrl({ metrics }: Pick<MemberFacts, "metrics">): boolean {
-  return metrics.kind === "known" && metrics.value.sum("litecd_backup_lag_seconds") !== undefined;
+function hasBackupUrl(member: Pick<MemberFacts, "metrics">): boolean {
+  return metricOf(member, "litecd_backup_lag_seconds") !== undefined;
 }
 
 /** Without a leader, the metric is always 0, and other checks report the cause. */
-function exportsUnhealthy({ metrics }: Pick<MemberFacts, "metrics">): boolean {
-  if (metrics.kind !== "known") return false;
-  return metrics.value.sum("litecd_backup_healthy") === 0 && metrics.value.sum("etcd_server_has_leader") === 1;
+function exportsUnhealthy(member: Pick<MemberFacts, "metrics">): boolean {
+  return metricOf(member, "litecd_backup_healthy") === 0 && metricOf(member, "etcd_server_has_leader") === 1;
 }
 
 /** A listing can time out because the backup is large. If uploads are also this late, the store has probably stopped responding. */

@@ -33,6 +33,20 @@ export function found(...findings: readonly (Finding | undefined)[]): Outcome {
   return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
 }
 
+/** Calls `evaluate` for each of these members, and attributes the finding to that member. */
+export function findPerMember(
+  members: readonly MemberFacts[],
+  evaluate: (member: MemberFacts) => Finding | undefined,
+): Outcome {
+  const findings = members.map((member) => {
+    const finding = evaluate(member);
+    if (finding === undefined) return undefined;
+    const { level, ...texts } = finding;
+    return { level, member: memberName(member), ...texts };
+  });
+  return found(...findings);
+}
+
 /** Returns the outcome of a check that lacks a fact. `diagnose` turns it into a finding if a request has failed. */
 export function skipped({ why, isFailure }: Unknown, member?: string): Outcome {
   const unseen = { ...(member === undefined ? {} : { member }), why, ...(isFailure ? { isFailure } : {}) };
@@ -51,11 +65,11 @@ export function metricOf({ metrics }: Pick<MemberFacts, "metrics">, name: string
 export function checkEachMember<T>(
   { members }: Facts,
   getFact: (member: MemberFacts) => Fetched<T>,
-  evaluate: (value: T, member: MemberFacts) => Finding | undefined,
+  evaluate: (value: T, member: MemberFacts) => Finding | undefined = () => undefined,
 ): Outcome {
   const outcomes = members.filter(isResponding).map((member): Outcome => {
     const fact = getFact(member);
-    if (fact.kind === "known") return found(evaluate(fact.value, member));
+    if (fact.kind === "known") return findPerMember([member], () => evaluate(fact.value, member));
     return skipped(fact, memberName(member));
   });
   return {
@@ -63,6 +77,8 @@ export function checkEachMember<T>(
     unseen: outcomes.flatMap(({ unseen }) => unseen),
   };
 }
+
+export const getStatus = ({ status }: MemberFacts): MemberFacts["status"] => status;
 
 export function isResponding({ endpoint }: MemberFacts): boolean {
   return endpoint !== undefined;
@@ -75,11 +91,7 @@ export function isResponding({ endpoint }: MemberFacts): boolean {
 export function withStatus(run: Check["run"]): Check["run"] {
   return (facts) => {
     const { findings, unseen } = run(facts);
-    const silent = checkEachMember(
-      facts,
-      ({ status }) => status,
-      () => undefined,
-    );
+    const silent = checkEachMember(facts, getStatus);
     return { findings, unseen: [...silent.unseen, ...unseen] };
   };
 }
@@ -95,9 +107,13 @@ export function highestCommitIndex(members: readonly MemberFacts[]): bigint {
   return indexes.reduce((newest, one) => (one > newest ? one : newest), 0n);
 }
 
+export function knownRevisions(members: readonly Pick<MemberFacts, "status">[]): readonly bigint[] {
+  return members.flatMap(({ status }) => (status.kind === "known" ? [status.value.header?.revision ?? 0n] : []));
+}
+
 /** Returns the command that compacts all history. */
 export function compactionCommand(facts: Facts): string {
-  const revisions = statuses(facts).map(([, { header }]) => header?.revision ?? 0n);
+  const revisions = knownRevisions(facts.members);
   return `'litectl compaction ${revisions.reduce((newest, one) => (one > newest ? one : newest), 0n)}'`;
 }
 
@@ -212,7 +228,7 @@ export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number
 
 /** Whether the member runs with `--auto-maintenance`. Only its metrics report that. */
 export function hasAutoMaintenance({ metrics }: Pick<MemberFacts, "metrics">): boolean {
-  return metrics.kind === "known" && metrics.value.sum("litecd_auto_maintenance") === 1;
+  return metricOf({ metrics }, "litecd_auto_maintenance") === 1;
 }
 
 /** Returns the size that counts against a member's quota. */

@@ -53,11 +53,7 @@ function separateStores({ separateStores: pairs = [], isManaged }: Facts): Outco
 function dataDiffers(facts: Facts): Outcome {
   const compared = facts.members.filter((member) => isResponding(member) && !isPaused(member));
   if (compared.length < 2) return noFindings;
-  const { unseen } = checkEachMember(
-    { ...facts, members: compared },
-    ({ hash }) => hash,
-    () => undefined,
-  );
+  const { unseen } = checkEachMember({ ...facts, members: compared }, ({ hash }) => hash);
   const groups = new Map<string, MemberFacts[]>();
   for (const member of facts.members) {
     if (member.hash.kind === "unknown") continue;

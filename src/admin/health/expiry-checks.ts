@@ -1,9 +1,16 @@
 /** The `doctor` check of the expiry of the certificates of members, CAs and this client. */
-import { assessExpiry } from "../../certificates/lifetime.js";
+import { assessExpiry, type Lifetime } from "../../certificates/lifetime.js";
 import type { Certificate } from "../members/certificates.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, isResponding, listed } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
+import {
+  type Facts,
+  type Finding,
+  knownValue,
+  type MemberFacts,
+  type Outcome,
+  type SkippedCheck,
+} from "./facts-and-findings.js";
 
 function certificateExpires({ nowMs, members, ownCertificate, isManaged = false }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];
@@ -16,7 +23,7 @@ function certificateExpires({ nowMs, members, ownCertificate, isManaged = false 
       if (chain.kind === "unknown" && isResponding(member) && !hasMetric) {
         unseen.push({ member: memberName(member), why: `${url}: ${chain.why}` });
       }
-      for (const [at, presented] of (chain.kind === "known" ? chain.value : []).entries()) {
+      for (const [at, presented] of (knownValue(chain) ?? []).entries()) {
         const certificate = isManaged && at === 0 ? withRenewalTime(presented, member) : presented;
         const name = `${certificate.subject} ${certificate.untilMs}`;
         const usage = usages.get(name) ?? { certificate, urls: [] };
@@ -60,9 +67,8 @@ function certificateExpires({ nowMs, members, ownCertificate, isManaged = false 
  * certificate is reported only when it has expired.
  */
 function withRenewalTime(certificate: Certificate, { metrics }: MemberFacts): Certificate {
-  const seconds =
-    metrics.kind === "known" ? metrics.value.byLabel("litecd_certificate_lifetime_seconds", "use").get("client") : 0;
-  return { ...certificate, fromMs: certificate.untilMs - (seconds ?? 0) * 1_000 };
+  const seconds = knownValue(metrics)?.byLabel("litecd_certificate_lifetime_seconds", "use").get("client");
+  return { ...certificate, issuedMs: certificate.untilMs - (seconds ?? 0) * 1_000 };
 }
 
 const overwriteHelp =
@@ -101,17 +107,17 @@ function filesFromMetrics(member: MemberFacts, isManaged: boolean) {
     const [expiry, lifetime] = [expiries.get(use), lifetimes.get(use)];
     if (expiry === undefined || lifetime === undefined || (use === "peer" && !isPeerHidden)) return [];
     const name = `${title} of ${memberName(member)}${isManaged ? "" : ` (${flag})`}`;
-    return [{ name, use, isCa, fromMs: (expiry - lifetime) * 1_000, untilMs: expiry * 1_000 }];
+    return [{ name, use, isCa, issuedMs: (expiry - lifetime) * 1_000, untilMs: expiry * 1_000 }];
   });
 }
 
 /** Returns a finding if a certificate expires soon. */
 function expiryFinding(
-  { fromMs, untilMs }: Pick<Certificate, "fromMs" | "untilMs">,
+  { issuedMs, untilMs }: Lifetime,
   { name, help }: { readonly name: string; readonly help: string },
   nowMs: number,
 ): Finding | undefined {
-  const level = assessExpiry({ issuedMs: fromMs, untilMs }, nowMs);
+  const level = assessExpiry({ issuedMs, untilMs }, nowMs);
   if (level === undefined) return undefined;
   return {
     level,

@@ -28,6 +28,10 @@ export function unknown(why: string): Unknown {
   return { kind: "unknown", why };
 }
 
+export function knownValue<T>(fact: Fetched<T> | undefined): T | undefined {
+  return fact?.kind === "known" ? fact.value : undefined;
+}
+
 export interface Facts {
   /** The local time, in ms since the Unix epoch. */
   readonly nowMs: number;

@@ -5,7 +5,7 @@ import { trustService } from "../credentials/trust-calls.js";
 import { certificatesAt, toCertificate } from "../members/certificates.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { probePeerPort } from "../members/peer-port-probe.js";
-import { type Facts, known, type MemberFacts, unknown } from "./facts-and-findings.js";
+import { type Facts, known, knownValue, type MemberFacts, unknown } from "./facts-and-findings.js";
 
 export function fetchCertificates(
   { cluster, timeoutMs }: Probe,
@@ -43,8 +43,7 @@ export async function fetchTrust(
 /** In a managed cluster, a member's id is derived from its public key. This test needs neither a quorum nor the root role. */
 function hasIdOfItsKey({ id, certificates }: MemberFacts): boolean {
   return certificates.some(({ chain }) => {
-    const key =
-      chain.kind === "known" ? chain.value[0]?.x509?.publicKey.export({ type: "spki", format: "der" }) : undefined;
+    const key = knownValue(chain)?.[0]?.x509?.publicKey.export({ type: "spki", format: "der" });
     return key !== undefined && createHash("sha256").update(key).digest().readBigUInt64BE() === id;
   });
 }

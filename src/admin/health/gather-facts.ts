@@ -14,6 +14,7 @@ import { lookUpHost } from "../members/host-lookup.js";
 import { type Page, readMetricsPage } from "../members/http-pages.js";
 import {
   type Probe,
+  responseOrUndefined,
   type Survey,
   type SurveyedMember,
   surveyMembers,
@@ -22,11 +23,12 @@ import {
 } from "../members/member-reachability.js";
 import { Metrics } from "../members/parse-metrics.js";
 import { fetchBackup } from "./backup-checks.js";
-import { highestCommitIndex, highQuotaUsage, isResponding } from "./check-support.js";
+import { highestCommitIndex, highQuotaUsage, isResponding, knownRevisions } from "./check-support.js";
 import {
   type Facts,
   type Fetched,
   known,
+  knownValue,
   type MemberFacts,
   type SeparateStores,
   unknown,
@@ -183,10 +185,8 @@ async function rescrapeMetrics(probe: Probe, member: MemberFacts): Promise<Membe
 }
 
 function isShortOfSpace(member: MemberFacts): boolean {
-  const share = highQuotaUsage(member);
-  const isAlarmed =
-    member.status.kind === "known" && member.status.value.errors.some((text) => text.includes("NOSPACE"));
-  return isAlarmed || (share.kind === "known" && share.value !== undefined);
+  const isAlarmed = knownValue(member.status)?.errors.some((text) => text.includes("NOSPACE")) === true;
+  return isAlarmed || knownValue(highQuotaUsage(member)) !== undefined;
 }
 
 async function scrapeMetrics(
@@ -233,9 +233,7 @@ async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promis
 }
 
 async function hashesAt(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
-  const revisions = members.flatMap(({ status }) => {
-    return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
-  });
+  const revisions = knownRevisions(members);
   const revision = revisions.reduce((least, one) => (one < least ? one : least), revisions[0] ?? 0n);
   const hashed: MemberFacts[] = [];
   for (const member of members) {
@@ -277,7 +275,7 @@ const catchUpMs = 1_000;
 async function recheckLaggingMembers(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   const newest = highestCommitIndex(members);
   const isBehind = ({ status, later }: MemberFacts): boolean => {
-    const latest = later ?? (status.kind === "known" ? status.value : undefined);
+    const latest = later ?? knownValue(status);
     return latest !== undefined && latest.raftAppliedIndex < newest;
   };
   let current = members;
@@ -293,7 +291,6 @@ async function recheckLaggingMembers(probe: Probe, members: readonly MemberFacts
   return current;
 }
 
-async function fetchStatus({ cluster, timeoutMs }: Probe, endpoint: string): Promise<StatusResponse | undefined> {
-  const result = await tryFetch(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
-  return result.kind === "known" ? result.value : undefined;
+function fetchStatus({ cluster, timeoutMs }: Probe, endpoint: string): Promise<StatusResponse | undefined> {
+  return responseOrUndefined(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
 }

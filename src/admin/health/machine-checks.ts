@@ -7,6 +7,7 @@ import {
   type Fetched,
   type Finding,
   known,
+  knownValue,
   type MemberFacts,
   type Outcome,
   unknown,
@@ -36,7 +37,6 @@ function diskSlow(facts: Facts): Outcome {
       if (above < slowWritesMin || above / count < 0.01) return undefined;
       return {
         level: "warning",
-        member: memberName(member),
         what: `${grouped(above)} of ${grouped(count)} recent fsyncs on ${memberName(member)} took more than ${inMs(bound)}`,
         meaning: "Every write waits for fsync on a quorum, and a slow disk can trigger a leader election.",
         help: "Put the WAL on a dedicated SSD (--wal-dir). Benchmark the cluster with 'litectl check perf'.",
@@ -55,7 +55,6 @@ function networkSlow(facts: Facts): Outcome {
       if (ms < agreementMsMax || isBlocked(member)) return undefined;
       return {
         level: "warning",
-        member: memberName(member),
         what: `A linearizable read on ${memberName(member)} takes ${Math.round(ms)} ms longer than a serializable read`,
         meaning:
           "Network latency delays every write, and followers that miss the leader's heartbeats start an election.",
@@ -84,7 +83,6 @@ function manyElections(facts: Facts): Outcome {
       if (startedMs === 0 || changes / hours < electionsAnHourMax) return undefined;
       return {
         level: "warning",
-        member: memberName(member),
         what: `${memberName(member)} has seen ${grouped(changes)} leader changes in ${hours < 2 ? "the last hour" : `${Math.round(hours)} hours`}`,
         meaning:
           "Writes stall while there is no leader. Likely causes are slow disks, a slow network, restarts or move-leader.",
@@ -108,7 +106,6 @@ function fileDescriptorsLow(facts: Facts): Outcome {
       if (open / limit < openFilesShareMax) return undefined;
       return {
         level: "warning",
-        member: memberName(member),
         what: `${memberName(member)} has ${grouped(open)} files open, of a maximum of ${grouped(limit)}`,
         meaning: "Each connection uses a file descriptor. At the limit, the member cannot accept new connections.",
         help: "Raise the limit (LimitNOFILE in systemd), or find the client that opens so many connections.",
@@ -125,21 +122,13 @@ const clockSkewMsMax = 3_000;
  * median, so that a wrong local clock is not blamed on the members.
  */
 function clockSkew(facts: Facts): Outcome {
-  const ahead = facts.members.flatMap(({ clockAheadMs }) =>
-    clockAheadMs.kind === "known" ? [clockAheadMs.value] : [],
-  );
+  const ahead = facts.members.flatMap(({ clockAheadMs }) => knownValue(clockAheadMs) ?? []);
   const medianAheadMs = median(ahead);
   const members = checkEachMember(
     facts,
     ({ clockAheadMs }) => clockAheadMs,
-    (aheadMs, member) => {
-      return clockFinding(
-        `The clock of ${memberName(member)}`,
-        aheadMs - medianAheadMs,
-        "that of another member",
-        memberName(member),
-      );
-    },
+    (aheadMs, member) =>
+      clockFinding(`The clock of ${memberName(member)}`, aheadMs - medianAheadMs, "that of another member"),
   );
   const own = clockFinding(
     "The clock of this machine",
@@ -156,12 +145,11 @@ function median(aheadMs: readonly number[]): number {
   return Math.abs(low) < Math.abs(high) ? low : high;
 }
 
-function clockFinding(whose: string, aheadMs: number, others: string, member?: string): Finding | undefined {
+function clockFinding(whose: string, aheadMs: number, others: string): Finding | undefined {
   if (Math.abs(aheadMs) <= clockSkewMsMax) return undefined;
   const seconds = grouped(Math.round(Math.abs(aheadMs) / 1_000));
   return {
     level: "warning",
-    ...(member === undefined ? {} : { member }),
     what: `${whose} is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} ${others}`,
     meaning:
       "Log timestamps cannot be correlated, and certificates and tokens become valid or expire at the wrong time.",

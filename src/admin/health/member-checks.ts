@@ -6,8 +6,11 @@ import { silentMessage } from "../members/endpoint-probe.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Check,
+  checkEachMember,
   describeLostEntries,
+  findPerMember,
   found,
+  getStatus,
   grouped,
   highestCommitIndex,
   isBlocked,
@@ -137,22 +140,19 @@ const classicJoinHelp =
 
 function memberUnstarted({ members, isManaged }: Facts): Outcome {
   const joinHelp = isManaged === true ? managedJoinHelp : classicJoinHelp;
-  return found(
-    ...members.map((member): Finding | undefined => {
-      if (member.name !== "" || isResponding(member)) return undefined;
-      const id = hexId(member.id);
-      return {
-        level: "warning",
-        member: id,
-        what: `Member ${id} has not joined the cluster yet`,
-        meaning: member.isLearner
-          ? "The member is a learner, so it does not affect the quorum."
-          : "Until the member joins, it counts as a failed voter.",
-        help: `${joinHelp} To remove the member, run 'litectl member remove ${id}'.`,
-        helpWithoutQuorum: joinHelp,
-      };
-    }),
-  );
+  return findPerMember(members, (member) => {
+    if (member.name !== "" || isResponding(member)) return undefined;
+    const id = hexId(member.id);
+    return {
+      level: "warning",
+      what: `Member ${id} has not joined the cluster yet`,
+      meaning: member.isLearner
+        ? "The member is a learner, so it does not affect the quorum."
+        : "Until the member joins, it counts as a failed voter.",
+      help: `${joinHelp} To remove the member, run 'litectl member remove ${id}'.`,
+      helpWithoutQuorum: joinHelp,
+    };
+  });
 }
 
 function urlUnreachable({ members, isManaged }: Facts): Outcome {
@@ -189,45 +189,37 @@ function twoVoters(facts: Facts): Outcome {
 
 function learner(facts: Facts): Outcome {
   const newest = highestCommitIndex(facts.members);
-  const ready = statuses(facts).filter(([member, { raftAppliedIndex }]) => {
-    return member.isLearner && !isPaused(member) && raftAppliedIndex * 10n >= newest * 9n;
+  return checkEachMember(facts, getStatus, ({ raftAppliedIndex }, member) => {
+    if (!member.isLearner || isPaused(member) || raftAppliedIndex * 10n < newest * 9n) return undefined;
+    return {
+      level: "warning",
+      what: `${memberName(member)} is a learner and has caught up`,
+      meaning: "A learner has the data but does not vote, so it adds no fault tolerance.",
+      help:
+        facts.isManaged === true
+          ? "The cluster promotes a learner automatically. If this finding persists, check the logs of the member and of the leader."
+          : `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
+      helpWithoutQuorum: restoreQuorumAdvice,
+    };
   });
-  return found(
-    ...ready.map(([member]): Finding => {
-      return {
-        level: "warning",
-        member: memberName(member),
-        what: `${memberName(member)} is a learner and has caught up`,
-        meaning: "A learner has the data but does not vote, so it adds no fault tolerance.",
-        help:
-          facts.isManaged === true
-            ? "The cluster promotes a learner automatically. If this finding persists, check the logs of the member and of the leader."
-            : `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
-        helpWithoutQuorum: restoreQuorumAdvice,
-      };
-    }),
-  );
 }
 
 function memberLags({ members }: Facts): Outcome {
   const newest = highestCommitIndex(members);
-  return found(
-    ...members.map((member): Finding | undefined => {
-      const { later } = member;
-      if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
-      if (isBlocked(member)) return undefined;
-      return {
-        level: "warning",
-        member: memberName(member),
-        what:
-          `${memberName(member)} lags the other members by more than a second: ` +
-          `${grouped(newest - later.raftAppliedIndex)} log entries`,
-        meaning:
-          "The member's watches and serializable reads return stale data, and it cannot readily take over from a failed member.",
-        help: `Check the member's disk, CPU and network. If the member never catches up, one of them is a bottleneck. ${mtuAdvice}`,
-      };
-    }),
-  );
+  return findPerMember(members, (member) => {
+    const { later } = member;
+    if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
+    if (isBlocked(member)) return undefined;
+    return {
+      level: "warning",
+      what:
+        `${memberName(member)} lags the other members by more than a second: ` +
+        `${grouped(newest - later.raftAppliedIndex)} log entries`,
+      meaning:
+        "The member's watches and serializable reads return stale data, and it cannot readily take over from a failed member.",
+      help: `Check the member's disk, CPU and network. If the member never catches up, one of them is a bottleneck. ${mtuAdvice}`,
+    };
+  });
 }
 
 function versionsDiffer(facts: Facts): Outcome {
@@ -261,7 +253,7 @@ export const memberChecks: readonly Check[] = [
   { name: "member-silent", needs: "api", run: memberSilent },
   { name: "member-unstarted", needs: "api", run: memberUnstarted },
   { name: "member-lags", needs: "api", run: withStatus(memberLags) },
-  { name: "learner", needs: "api", run: withStatus(learner) },
+  { name: "learner", needs: "api", run: learner },
   { name: "two-voters", needs: "api", run: twoVoters },
   { name: "url-unreachable", needs: "api", run: urlUnreachable },
   { name: "versions-differ", needs: "api", run: withStatus(versionsDiffer) },

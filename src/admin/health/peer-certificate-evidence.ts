@@ -14,7 +14,7 @@ import { type CertificateFields, DerError, parseCertificateFields } from "../../
 import { allowsPurpose } from "../../certificates/key-usage-check.js";
 import { commonName } from "../members/certificates.js";
 import type { Metrics } from "../members/parse-metrics.js";
-import type { Fetched, MemberFacts } from "./facts-and-findings.js";
+import { type Fetched, knownValue, type MemberFacts } from "./facts-and-findings.js";
 
 /** A problem with the certificate of the member `of`. */
 export interface Evidence {
@@ -54,17 +54,13 @@ export function isWorking({ read, isLearner, status }: MemberFacts): boolean {
 }
 
 function hasLinkTo({ metrics }: MemberFacts, { id }: MemberFacts): boolean {
-  return (
-    metrics.kind === "known" && metrics.value.byLabel("etcd_network_active_peers", "Remote").get(id.toString(16)) === 1
-  );
+  return knownValue(metrics)?.byLabel("etcd_network_active_peers", "Remote").get(id.toString(16)) === 1;
 }
 
 /** Whether traffic from `sender` arrived between the two scrapes. */
 function receivesFrom({ metrics, earlierMetrics }: MemberFacts, sender: MemberFacts): boolean {
   const [before = 0, now = 0] = [earlierMetrics, metrics].map((scrape) =>
-    scrape.kind === "known"
-      ? scrape.value.byLabel("etcd_network_peer_received_bytes_total", "From").get(sender.id.toString(16))
-      : undefined,
+    knownValue(scrape)?.byLabel("etcd_network_peer_received_bytes_total", "From").get(sender.id.toString(16)),
   );
   return earlierMetrics.kind === "known" && now > before;
 }
@@ -144,7 +140,7 @@ export function findEvidence(members: readonly MemberFacts[], nowMs: number): re
 
 /** Whether the member is a litecd version that reports every rejection in its metrics. */
 function reportsRejections({ metrics }: MemberFacts): boolean {
-  return metrics.kind === "known" && metrics.value.sum("litecd_certificate_lifetime_seconds") !== undefined;
+  return knownValue(metrics)?.sum("litecd_certificate_lifetime_seconds") !== undefined;
 }
 
 function dateDefects({ member: of, leaf }: PeerPort, nowMs: number): readonly Evidence[] {

@@ -1,8 +1,8 @@
 /** The `doctor` checks of the quorum and the leader. */
 import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, found, isBlocked, isResponding, mtuAdvice, noFindings } from "./check-support.js";
-import type { Facts, Finding, Outcome } from "./facts-and-findings.js";
+import { type Check, findPerMember, found, isBlocked, isResponding, mtuAdvice, noFindings } from "./check-support.js";
+import type { Facts, Outcome } from "./facts-and-findings.js";
 
 export interface Quorum {
   /** "working" if a linearizable read succeeded. Otherwise "no-leader" if enough voters are available, and "lost" if not. */
@@ -48,20 +48,16 @@ function noQuorum(facts: Facts): Outcome {
 
 function noLeader(facts: Facts): Outcome {
   if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
-  const partitioned = facts.members.flatMap((member): Finding[] => {
-    if (!isResponding(member) || member.isLearner || member.read.kind === "known") return [];
-    if (isPaused(member) || isBlocked(member)) return [];
-    return [
-      {
-        level: "critical",
-        member: memberName(member),
-        what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
-        meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
-        help: `Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader. ${mtuAdvice}`,
-      },
-    ];
+  return findPerMember(facts.members, (member) => {
+    if (!isResponding(member) || member.isLearner || member.read.kind === "known") return undefined;
+    if (isPaused(member) || isBlocked(member)) return undefined;
+    return {
+      level: "critical",
+      what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
+      meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
+      help: `Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader. ${mtuAdvice}`,
+    };
   });
-  return found(...partitioned);
 }
 
 export const quorumChecks: readonly Check[] = [

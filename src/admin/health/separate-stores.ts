@@ -3,7 +3,7 @@ import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../bas
 import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { withLookupTime } from "../members/host-lookup.js";
-import { tryFetch } from "../members/member-reachability.js";
+import { responseOrUndefined } from "../members/member-reachability.js";
 import type { SeparateStores } from "./facts-and-findings.js";
 
 /**
@@ -83,9 +83,4 @@ async function compare(one: ReachedEndpoint, other: ReachedEndpoint): Promise<Se
   if (one.clusterId !== other.clusterId) return undefined;
   const reason = await proveSeparate([one.calls, other.calls], one.memberId !== other.memberId);
   return reason === undefined ? undefined : { endpoints: [one.endpoint, other.endpoint], reason };
-}
-
-async function responseOrUndefined<T>(call: Promise<T>): Promise<T | undefined> {
-  const result = await tryFetch(call);
-  return result.kind === "known" ? result.value : undefined;
 }

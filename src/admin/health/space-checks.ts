@@ -11,9 +11,11 @@ import {
   countedSize,
   deleteKeysAdvice,
   describeLargestPrefixes,
+  findPerMember,
   found,
   freeSpaceAdvice,
   getQuota,
+  getStatus,
   grouped,
   hasAutoMaintenance,
   highQuotaUsage,
@@ -25,7 +27,7 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
+import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -37,7 +39,6 @@ function spaceLow(facts: Facts): Outcome {
     const url = shellQuote(member.endpoint ?? "");
     return {
       level: share >= 0.95 ? "critical" : "warning",
-      member: memberName(member),
       what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(usedBytes)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
       ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)
@@ -51,27 +52,24 @@ function diskFull({ members }: Facts): Outcome {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const withSpace = voters.filter((voter) => isResponding(voter) && getDiskShortage(voter) === undefined);
   const hasSpaceQuorum = withSpace.length * 2 > voters.length;
-  return found(
-    ...members.map((member): Finding | undefined => {
-      const shortage = getDiskShortage(member);
-      if (shortage === undefined) return undefined;
-      const effect = isPaused(member)
-        ? "The member is paused: it stores no new writes, and its clients must use other members."
-        : "The member is using its last reserve of disk space.";
-      const refusal = " Fewer than a quorum of members have free space, so the cluster refuses writes that add data.";
-      const help = "Free up space on the disk or enlarge it. The member then resumes automatically.";
-      const replace =
-        " If the member is waiting for a snapshot, shrink the snapshot: delete keys, compact, and defragment the other" +
-        " members. If the member's own data fills the disk, replace the member.";
-      return {
-        level: member.isLearner ? "warning" : "critical",
-        member: memberName(member),
-        what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
-        meaning: hasSpaceQuorum || isPaused(member) ? effect : effect + refusal,
-        help: isPaused(member) ? help + replace : help,
-      };
-    }),
-  );
+  return findPerMember(members, (member) => {
+    const shortage = getDiskShortage(member);
+    if (shortage === undefined) return undefined;
+    const effect = isPaused(member)
+      ? "The member is paused: it stores no new writes, and its clients must use other members."
+      : "The member is using its last reserve of disk space.";
+    const refusal = " Fewer than a quorum of members have free space, so the cluster refuses writes that add data.";
+    const help = "Free up space on the disk or enlarge it. The member then resumes automatically.";
+    const replace =
+      " If the member is waiting for a snapshot, shrink the snapshot: delete keys, compact, and defragment the other" +
+      " members. If the member's own data fills the disk, replace the member.";
+    return {
+      level: member.isLearner ? "warning" : "critical",
+      what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
+      meaning: hasSpaceQuorum || isPaused(member) ? effect : effect + refusal,
+      help: isPaused(member) ? help + replace : help,
+    };
+  });
 }
 
 /** Smaller databases are not worth defragmenting. */
@@ -82,20 +80,17 @@ function isFragmented(sizeBytes: bigint, inUseBytes: bigint): boolean {
 }
 
 function fragmented(facts: Facts): Outcome {
-  return found(
-    ...statuses(facts).map(([member, { dbSize, dbSizeInUse }]): Finding | undefined => {
-      if (hasAutoMaintenance(member) || !isFragmented(dbSize, dbSizeInUse)) return undefined;
-      return {
-        level: "warning",
-        member: memberName(member),
-        what: `The database of ${memberName(member)} is fragmented: ${humanSize(dbSizeInUse)} of ${humanSize(dbSize)} in use`,
-        meaning: "The unused space counts towards the quota and is not available to other programs.",
-        help:
-          `Run 'litectl defrag --endpoints ${shellQuote(member.endpoint ?? "")}' to reclaim the unused space. ` +
-          "The member does not respond while it defragments.",
-      };
-    }),
-  );
+  return checkEachMember(facts, getStatus, ({ dbSize, dbSizeInUse }, member) => {
+    if (hasAutoMaintenance(member) || !isFragmented(dbSize, dbSizeInUse)) return undefined;
+    return {
+      level: "warning",
+      what: `The database of ${memberName(member)} is fragmented: ${humanSize(dbSizeInUse)} of ${humanSize(dbSize)} in use`,
+      meaning: "The unused space counts towards the quota and is not available to other programs.",
+      help:
+        `Run 'litectl defrag --endpoints ${shellQuote(member.endpoint ?? "")}' to reclaim the unused space. ` +
+        "The member does not respond while it defragments.",
+    };
+  });
 }
 
 /** A cluster that has never been compacted is reported once it has this many revisions. */
@@ -161,7 +156,7 @@ function leasesPileUp({ leases, keys }: Facts): Outcome {
 export const spaceChecks: readonly Check[] = [
   { name: "disk-full", needs: "more", run: diskFull },
   { name: "space-low", needs: "more", run: spaceLow },
-  { name: "fragmented", needs: "api", run: withStatus(fragmented) },
+  { name: "fragmented", needs: "api", run: fragmented },
   { name: "history-grows", needs: "more", run: withStatus(historyGrows) },
   { name: "leases-pile-up", needs: "api", run: leasesPileUp },
 ];

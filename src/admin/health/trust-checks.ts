@@ -2,7 +2,7 @@
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, listed, metricOf, noFindings, skipped } from "./check-support.js";
 import { formatHolder, isSame, listCertificatesInUse, reportedCertificates } from "./client-certificates.js";
-import type { Facts, Outcome } from "./facts-and-findings.js";
+import { type Facts, knownValue, type Outcome } from "./facts-and-findings.js";
 
 const restartAdvice = "Go clients, such as kube-apiserver, read the CA file only once";
 
@@ -42,10 +42,10 @@ function clientCertificateExpires({ trust, members, ownCertificate: own, nowMs }
     name: memberName(member),
     // The check `certificate-expires` reports the certificate that `doctor` connects with.
     certificates: (member.metrics.kind === "known" ? reportedCertificates(member.metrics.value) : []).filter(
-      (one) => own === undefined || !isSame(one)({ issuedMs: own.fromMs, untilMs: own.untilMs }),
+      (one) => own === undefined || !isSame(one)(own),
     ),
   }));
-  const inUse = listCertificatesInUse(trust?.kind === "known" ? trust.value : undefined, reporters, nowMs);
+  const inUse = listCertificatesInUse(knownValue(trust), reporters, nowMs);
   const meaning = "After expiry, clients that use this certificate cannot connect.";
   const { findings } = found(...inUse.map(({ level, what, help }) => level && { level, what, meaning, help }));
   return { findings, unseen: trust?.kind === "unknown" ? skipped(trust).unseen : [] };

@@ -3,6 +3,7 @@ import { status as errors } from "../../../proto/status.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Check,
+  findPerMember,
   formatUtc,
   found,
   metricOf,
@@ -143,21 +144,18 @@ function hasIncreased(member: MemberFacts, name: string): boolean {
 const oversizedNoticeMs = 3_600_000;
 
 function requestOversized({ members, nowMs }: Facts): Outcome {
-  return found(
-    ...members.map((member): Finding | undefined => {
-      const atMs = (metricOf(member, "litecd_oversized_request_timestamp_seconds") ?? 0) * 1_000;
-      if (nowMs - atMs > oversizedNoticeMs) return undefined;
-      return {
-        level: "warning",
-        member: memberName(member),
-        what: `A transaction or delete on ${memberName(member)} read too much data on ${formatUtc(atMs)}`,
-        meaning: "Its client got an error. If only the response was too large, the write was applied nevertheless.",
-        help:
-          `The log line "a request read too much data" has the client's address. Make that client split its request. If a ` +
-          "larger response is needed and fits in memory, restart the member with a larger --max-txn-response-bytes.",
-      };
-    }),
-  );
+  return findPerMember(members, (member) => {
+    const atMs = (metricOf(member, "litecd_oversized_request_timestamp_seconds") ?? 0) * 1_000;
+    if (nowMs - atMs > oversizedNoticeMs) return undefined;
+    return {
+      level: "warning",
+      what: `A transaction or delete on ${memberName(member)} read too much data on ${formatUtc(atMs)}`,
+      meaning: "Its client got an error. If only the response was too large, the write was applied nevertheless.",
+      help:
+        `The log line "a request read too much data" has the client's address. Make that client split its request. If a ` +
+        "larger response is needed and fits in memory, restart the member with a larger --max-txn-response-bytes.",
+    };
+  });
 }
 
 export const writeChecks: readonly Check[] = [

@@ -1,21 +1,18 @@
 /** Reads the certificates that servers present, and this client's own certificate. */
 import { X509Certificate } from "node:crypto";
 import { connect, type DetailedPeerCertificate } from "node:tls";
-import { getLifetime } from "../../certificates/lifetime.js";
+import { getLifetime, type Lifetime } from "../../certificates/lifetime.js";
 import { lookUpHost } from "./host-lookup.js";
 import { type HttpTarget, secureOptions } from "./http-pages.js";
 
 /** A certificate's subject and validity period. Times are in ms since the Unix epoch. */
-export interface Certificate {
+export interface Certificate extends Lifetime {
   readonly subject: string;
-  readonly fromMs: number;
-  readonly untilMs: number;
   readonly x509?: X509Certificate;
 }
 
 export function toCertificate(x509: X509Certificate): Certificate {
-  const { issuedMs, untilMs } = getLifetime(x509);
-  return { subject: commonName(x509.subject) ?? "", fromMs: issuedMs, untilMs, x509 };
+  return { subject: commonName(x509.subject) ?? "", ...getLifetime(x509), x509 };
 }
 
 /** Returns the common name in a subject or issuer, as Node formats them. */

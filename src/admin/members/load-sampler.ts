@@ -1,9 +1,9 @@
 /** Samples the members' metrics and status repeatedly, and reports each member's load since the previous sample. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
-import { hasAutoMaintenance } from "../health/check-support.js";
+import { hasAutoMaintenance, knownRevisions } from "../health/check-support.js";
 import { type ReportedCertificate, reportedCertificates } from "../health/client-certificates.js";
-import { type Facts, type MemberFacts, unknown } from "../health/facts-and-findings.js";
+import { type Facts, knownValue, type MemberFacts, unknown } from "../health/facts-and-findings.js";
 import { sampleMember } from "../health/gather-facts.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
 import { type Probe, type SurveyedMember, surveyMembers } from "./member-reachability.js";
@@ -121,14 +121,11 @@ export class LoadSampler {
 
 async function takeSample(probe: Probe, counter: Counter): Promise<Sample> {
   const { members, clusters, unreachableEndpoints } = await surveyMembers(probe);
-  const revisions = members.flatMap(({ status }) => {
-    return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
-  });
   const [atMs, parts] = [performance.now(), counter.take()];
   const samples = await Promise.all(members.map((surveyed) => takeMemberSample(probe, surveyed)));
   return {
     atMs,
-    revision: revisions.toSorted((left, right) => Number(right - left))[0],
+    revision: knownRevisions(members).toSorted((left, right) => Number(right - left))[0],
     members: new Map(samples.map((sample) => [sample.surveyed.member.ID, sample])),
     parts,
     clusters,
@@ -138,9 +135,13 @@ async function takeSample(probe: Probe, counter: Counter): Promise<Sample> {
 
 async function takeMemberSample(probe: Probe, surveyed: SurveyedMember): Promise<MemberSample> {
   const facts = await sampleMember(probe, surveyed, "read first");
-  const readMs = facts.read.kind === "known" ? facts.read.value : undefined;
-  const metrics = facts.metrics.kind === "known" ? facts.metrics.value : undefined;
-  return { surveyed, facts, readMs, metrics, atMs: performance.now() };
+  return {
+    surveyed,
+    facts,
+    readMs: knownValue(facts.read),
+    metrics: knownValue(facts.metrics),
+    atMs: performance.now(),
+  };
 }
 
 function toFacts({ members: samples, clusters, unreachableEndpoints }: Sample, before: Sample): Facts {
@@ -153,7 +154,7 @@ function toFacts({ members: samples, clusters, unreachableEndpoints }: Sample, b
 
 function toMemberLoad(now: MemberSample, before: MemberSample | undefined): MemberLoad {
   const { member, status } = now.surveyed;
-  const known = status.kind === "known" ? status.value : undefined;
+  const known = knownValue(status);
   const quota = known?.dbSizeQuota || now.metrics?.sum("etcd_server_quota_backend_bytes");
   return {
     id: member.ID,

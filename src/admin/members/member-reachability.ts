@@ -9,20 +9,24 @@ import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
-import { type Fetched, known, type Unknown, unknown } from "../health/facts-and-findings.js";
+import {
+  type Fetched,
+  known,
+  knownValue,
+  type MemberFacts,
+  type Unknown,
+  unknown,
+} from "../health/facts-and-findings.js";
 import { forceNewClusterAdvice } from "../health/quorum-checks.js";
 import { OperationError } from "../operation-error.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
 
-export interface SurveyedMember {
+export interface SurveyedMember extends Pick<MemberFacts, "urls" | "status"> {
   readonly member: Member;
-  /** The advertised client URLs. `problem` is undefined if the member responds at that URL. */
-  readonly urls: readonly { readonly url: string; readonly problem: string | undefined }[];
   /** An endpoint at which the member responds: an advertised URL, or else a configured endpoint. */
   readonly endpoint: string | undefined;
-  readonly status: Fetched<StatusResponse>;
 }
 
 export interface Survey {
@@ -40,6 +44,10 @@ export async function tryFetch<T>(call: Promise<T>): Promise<Fetched<T>> {
   } catch (error) {
     return toUnknown(error);
   }
+}
+
+export async function responseOrUndefined<T>(call: Promise<T>): Promise<T | undefined> {
+  return knownValue(await tryFetch(call));
 }
 
 /** Whether the user lacks a permission. etcd's Maintenance service returns these errors without their usual codes before 3.6. */

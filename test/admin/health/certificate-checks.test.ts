@@ -122,7 +122,7 @@ const expiring = (user: string, days: number, more = {}) => ({
 
 /** Returns a member that renews a 30-day certificate, of which `days` are left. */
 const withDaysLeft = (days: number): Facts => {
-  const chain = known([{ subject: "", fromMs: nowMs - 900 * dayMs, untilMs: nowMs + days * dayMs }]);
+  const chain = known([{ subject: "", issuedMs: nowMs - 900 * dayMs, untilMs: nowMs + days * dayMs }]);
   const lifetime = reporting(`litecd_certificate_lifetime_seconds{use="client"} ${30 * 86_400}`);
   return managed([member(1, { ...lifetime, certificates: [{ url: "https://m1:2379", chain }] })]);
 };
@@ -213,7 +213,7 @@ it("suspects DNS first if a peer connects from an address that its certificate l
 });
 
 it("reports its own certificate once, although the members report it too", () => {
-  const ownCertificate = { subject: "ada", fromMs: nowMs - 355 * dayMs, untilMs: nowMs + 10 * dayMs };
+  const ownCertificate = { subject: "ada", issuedMs: nowMs - 355 * dayMs, untilMs: nowMs + 10 * dayMs };
   const { findings: all } = diagnose(cluster([...exporting("connection"), member(3)], { ownCertificate }));
   expect(all).toMatchObject([{ name: "certificate-expires" }]);
 });

@@ -41,7 +41,7 @@ function maintained(number: number, change: StatusChange = {}, ownQuotaBytes = 2
 
 function certified(leftDays: number, lifeDays: number): Facts {
   const untilMs = nowMs + leftDays * dayMs;
-  const chain = known([{ subject: "etcd", fromMs: untilMs - lifeDays * dayMs, untilMs }]);
+  const chain = known([{ subject: "etcd", issuedMs: untilMs - lifeDays * dayMs, untilMs }]);
   const certificates = [2379, 2380].map((port) => ({ url: `https://m1:${port}`, chain }));
   return cluster([member(1, { certificates })]);
 }
@@ -473,7 +473,7 @@ describe("certificates", () => {
   });
 
   it("include the client certificate in --cert", () => {
-    const ownCertificate = { subject: "ada", fromMs: nowMs - 300 * dayMs, untilMs: nowMs + dayMs };
+    const ownCertificate = { subject: "ada", issuedMs: nowMs - 300 * dayMs, untilMs: nowMs + dayMs };
     expect(findingsIn(cluster(three, { ownCertificate }))).toEqual([
       'critical certificate-expires: The certificate "ada" of --cert expires on 2026-06-02 12:00 UTC',
     ]);
