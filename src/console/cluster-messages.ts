@@ -56,7 +56,7 @@ export interface Load {
   readonly fsyncMs: number | undefined;
 }
 
-export interface MemberView extends Load {
+export interface MemberView extends Partial<Load> {
   readonly id: string;
   readonly name: string;
   readonly clientUrls: readonly string[];
@@ -64,14 +64,14 @@ export interface MemberView extends Load {
   readonly role: string;
   /** The reason why the member is unreachable. */
   readonly problem: string | undefined;
-  readonly version: string | undefined;
+  readonly version?: string | undefined;
   /** Number of log entries by which this member's applied index trails the highest applied index in the cluster. */
-  readonly lag: number | undefined;
-  readonly sizeBytes: number | undefined;
-  readonly inUseBytes: number | undefined;
+  readonly lag?: number | undefined;
+  readonly sizeBytes?: number | undefined;
+  readonly inUseBytes?: number | undefined;
   /** The size that counts against the quota: `inUseBytes` with auto-maintenance, and otherwise `sizeBytes`. */
-  readonly countedBytes: number | undefined;
-  readonly quotaBytes: number | undefined;
+  readonly countedBytes?: number | undefined;
+  readonly quotaBytes?: number | undefined;
 }
 
 /** One sample for the charts. Undefined means unknown. */

@@ -54,16 +54,12 @@ export function duration(seconds: number): string {
   return shownParts.map(([count, unit]) => `${number(count)} ${unit}`).join(" ");
 }
 
-function time(ms: number): string {
-  return new Date(ms).toTimeString().slice(0, 8);
-}
-
 const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
 /** Formats a time as `14:02:11` or `14:02`. Adds the date if the time is not today, and the year if it is not this year. */
 export function formatTime(ms: number, exactness: "second" | "minute" = "second"): string {
   const [day, now] = [new Date(ms), new Date()];
-  const clock = time(ms).slice(0, exactness === "second" ? 8 : 5);
+  const clock = day.toTimeString().slice(0, exactness === "second" ? 8 : 5);
   if (day.toDateString() === now.toDateString()) return clock;
   const year = day.getFullYear() === now.getFullYear() ? "" : ` ${day.getFullYear()}`;
   return `${days.format(day)}${year} ${clock}`;

@@ -8,7 +8,7 @@ import {
   percent,
 } from "../../../admin/health/check-support.js";
 import { diagnose } from "../../../admin/health/diagnosis.js";
-import type { MemberFacts } from "../../../admin/health/facts-and-findings.js";
+import { knownValue, type MemberFacts } from "../../../admin/health/facts-and-findings.js";
 import { forceNewClusterAdvice, getQuorum, type Quorum } from "../../../admin/health/quorum-checks.js";
 import { isLeader, slowRequests } from "../../../admin/health/write-checks.js";
 import { isPaused } from "../../../admin/members/disk-shortage.js";
@@ -259,8 +259,7 @@ function unreachableMemberAlerts(
 }
 
 function quotaUsage(member: MemberFacts): number {
-  const share = highQuotaUsage(member);
-  return share.kind === "known" ? (share.value ?? 0) : 0;
+  return knownValue(highQuotaUsage(member)) ?? 0;
 }
 
 function quotaAlerts(

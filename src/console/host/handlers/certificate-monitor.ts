@@ -3,6 +3,7 @@ import type { TrustStatusResponse } from "../../../../proto/gen/litecd/trust.js"
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { trustService } from "../../../admin/credentials/trust-calls.js";
 import { listCertificatesInUse } from "../../../admin/health/client-certificates.js";
+import { knownValue } from "../../../admin/health/facts-and-findings.js";
 import type { MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { tryFetch } from "../../../admin/members/member-reachability.js";
@@ -35,6 +36,6 @@ export class CertificateMonitor {
   private async list(now: typeof this.listed): Promise<void> {
     this.listed = now;
     const status = await tryFetch(trustService(this.cluster.client.raw).trustStatus({}, this.cluster.deadline()));
-    if (this.listed === now) this.trust = status.kind === "known" ? status.value : undefined;
+    if (this.listed === now) this.trust = knownValue(status);
   }
 }

@@ -121,11 +121,18 @@ export class ClusterMonitor implements Disposable {
     );
     const members = (measurement?.members ?? []).map((member) => toMemberView(member, highestApplied));
     const role = this.lostQuorum === undefined ? "silent" : "unknown";
+    const { problem } = this;
+    // The last measurements of unreachable members are omitted because they are stale.
+    const unreachable = members.map(({ id, name, clientUrls, peerUrls }) => ({
+      id,
+      name,
+      clientUrls,
+      peerUrls,
+      role,
+      problem,
+    }));
     return {
-      members:
-        this.problem === undefined
-          ? members
-          : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
+      members: problem === undefined ? members : unreachable,
       moments: this.samples.filter((sample) => sample.timeMs > timeMs),
       backup: this.backup,
       certificates: this.certificates.slice(0, certificatesShownMax),
@@ -301,25 +308,6 @@ function toMemberView(member: MemberLoad, highestApplied: number): MemberView {
     inUseBytes: toNumber(inUseBytes),
     countedBytes: toNumber(member.hasAutoMaintenance ? inUseBytes : sizeBytes),
     quotaBytes: toNumber(quotaBytes),
-  };
-}
-
-/** Returns the view of an unreachable member. Its last measurements are omitted because they are stale. */
-function unreachableView({ id, name, clientUrls, peerUrls }: MemberView, problem: string | undefined): MemberView {
-  const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
-  const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };
-  return {
-    id,
-    name,
-    clientUrls,
-    peerUrls,
-    role: "silent",
-    problem,
-    ...unknown,
-    ...load,
-    inUseBytes: undefined,
-    countedBytes: undefined,
-    quotaBytes: undefined,
   };
 }
 

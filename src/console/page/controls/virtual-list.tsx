@@ -75,11 +75,15 @@ function handleKeyDown<T>(
   viewport: Viewport,
 ): void {
   if (event.target !== event.currentTarget) return;
-  const next = navigationTarget(event.key, {
-    chosen,
-    count: items.length,
-    page: Math.floor(viewport.height / heightPx) - 1,
-  });
+  const page = Math.floor(viewport.height / heightPx) - 1;
+  const next = {
+    ArrowDown: chosen + 1,
+    ArrowUp: chosen - 1,
+    PageDown: chosen + page,
+    PageUp: chosen - page,
+    Home: 0,
+    End: items.length - 1,
+  }[event.key];
   if (next === undefined) return onKeyDown?.(event);
   event.preventDefault();
   if (items.length > 0) onStep(Math.min(Math.max(next, 0), items.length - 1));
@@ -178,26 +182,4 @@ function nextTop<T>(
 function scrollTopForRow(linePx: number, heightPx: number, { top, height }: Viewport): number {
   if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));
   return linePx < top ? linePx : linePx + heightPx - height;
-}
-
-/** Returns the row index that a navigation key moves to, possibly out of bounds. Returns undefined for other keys. */
-function navigationTarget(
-  key: string,
-  { chosen, count, page }: Record<"chosen" | "count" | "page", number>,
-): number | undefined {
-  switch (key) {
-    case "ArrowDown":
-      return chosen + 1;
-    case "ArrowUp":
-      return chosen - 1;
-    case "PageDown":
-      return chosen + page;
-    case "PageUp":
-      return chosen - page;
-    case "Home":
-      return 0;
-    case "End":
-      return count - 1;
-  }
-  return undefined;
 }

@@ -28,7 +28,7 @@ interface ImportForm {
   readonly withLeases: boolean;
 }
 
-function useImport({ prefix, onClose }: ImportProps) {
+export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
   const [form, setForm] = useState<ImportForm>({ file: undefined, withLeases: true });
   const [dryRun, setDryRun] = useState<DryRun>();
   const [overwrites, setOverwrites] = useState(false);
@@ -49,11 +49,7 @@ function useImport({ prefix, onClose }: ImportProps) {
     onClose();
   };
   const change = (changed: Partial<ImportForm>): void => work.begin(() => preview({ ...form, ...changed }));
-  return { wish: form, change, outcome: dryRun?.outcome, overwrites, setOverwrites, work, act };
-}
-
-export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
-  const { wish: form, change, outcome, overwrites, setOverwrites, work, act } = useImport({ prefix, onClose });
+  const outcome = dryRun?.outcome;
   const { written = 0, conflicts = 0 } = outcome ?? {};
   const keys = written + (overwrites ? conflicts : 0);
   const words = `Import ${counted(keys, "key")}`;

@@ -11,6 +11,7 @@ import { counted, duration, number, printable } from "../format.js";
 import { useAbout, useFreezeOnHover, usePollCounter, useRequest } from "../hooks.js";
 import { usePreviews } from "../previews.js";
 import { keyRoute, leaseRoute, navigate, routeHash } from "../route.js";
+import { waitingText } from "./history.js";
 import { RevokeDialog } from "./revoke-lease.js";
 
 const pollMs = 3_000;
@@ -40,9 +41,7 @@ export function LeasesView(): JSX.Element {
       </div>
       <div class="toolbar">
         <h2>Leases</h2>
-        <span class="note">
-          {waiting > 0 && `${number(waiting)} more will appear when the pointer leaves the list`}
-        </span>
+        <span class="note">{waiting > 0 && waitingText(waiting)}</span>
       </div>
       {shown !== undefined && response !== undefined && (
         <LeaseTable shown={shown} latest={response} pointer={pointer} />
