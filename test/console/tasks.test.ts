@@ -170,11 +170,14 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
       .getByRole("listitem", { name: "m3" })
       .filter({ hasText: /Calls [\d.,]+\/s.*Read latency [\d.,]+ ms/ })
       .waitFor();
-    await page.getByRole("heading", { name: "Continuous backup not configured" }).waitFor();
+    const backupTitle = await page.getByRole("heading", { name: "Continuous backup not configured" }).elementHandle();
     // Polling does not count leases, so only the full checks can report these.
     await mapConcurrently(Array(1100).fill(600n), (TTL) => client.raw.lease.leaseGrant({ TTL }));
     await press("Run all checks");
     await page.getByRole("region", { name: "Checks" }).getByText("There are 1,100 leases").waitFor();
+    // A poll must not remove the cards while it waits for its response.
+    for (let poll = 0; poll < 2; poll++) await page.waitForResponse("**/cluster");
+    expect(await backupTitle?.isVisible()).toBe(true);
     await third?.stop();
     const banner = page.getByRole("banner");
     await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();

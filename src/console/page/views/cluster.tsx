@@ -27,7 +27,7 @@ const samplesMax = 1_800;
 /** Polls the cluster's state and accumulates the samples, since each request fetches only the new ones. */
 function useCluster(): ClusterResponse & { readonly problem: string } {
   const beat = usePollCounter(pollMs);
-  const accumulated = useRef<Pick<ClusterResponse, "members" | "moments"> & { beat: number; since: number }>({
+  const accumulated = useRef<ClusterResponse & { beat: number; since: number }>({
     members: [],
     moments: [],
     beat,
@@ -40,15 +40,9 @@ function useCluster(): ClusterResponse & { readonly problem: string } {
     const moments = [...accumulated.current.moments, ...response.moments.filter(({ timeMs }) => timeMs > lastMs)].slice(
       -samplesMax,
     );
-    Object.assign(accumulated.current, { members: response.members, moments });
+    accumulated.current = { ...response, moments, beat, since: accumulated.current.since };
   }
-  return {
-    ...accumulated.current,
-    note: response?.note,
-    backup: response?.backup,
-    certificates: response?.certificates ?? [],
-    problem,
-  };
+  return { ...accumulated.current, problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
