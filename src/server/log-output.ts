@@ -116,9 +116,9 @@ export class LogFile {
     this.cleaning = this.cleaning.then(() => this.cleanUp(rotation)).catch(onFailure);
   }
 
-  private async cleanUp({ backupsMax, ageDaysMax, compress }: LogRotation): Promise<void> {
+  private async cleanUp({ backupsMax, ageDaysMax, compress, localTime }: LogRotation): Promise<void> {
     const { path, now } = this.options;
-    const backups = await listBackups(path);
+    const backups = await listBackups(path, localTime ? "" : "Z");
     const oldestMs = ageDaysMax === 0 ? -Infinity : now().getTime() - ageDaysMax * msPerDay;
     const shouldKeep = ({ atMs }: Backup, index: number): boolean =>
       (backupsMax === 0 || index < backupsMax) && atMs >= oldestMs;
@@ -141,7 +141,7 @@ function backupName(path: string, time: string): string {
 }
 
 /** Lists the rotated files of a log, newest first. */
-async function listBackups(path: string): Promise<readonly Backup[]> {
+async function listBackups(path: string, zone: "" | "Z"): Promise<readonly Backup[]> {
   const directory = dirname(path);
   const [before = "", after = ""] = backupName(path, "\n").split("\n");
   const start = join(directory, before.slice(before.lastIndexOf("/") + 1));
@@ -151,7 +151,7 @@ async function listBackups(path: string): Promise<readonly Backup[]> {
     if (!plain.startsWith(start) || !plain.endsWith(after)) return [];
     const time = plain.slice(start.length, plain.length - after.length);
     const [, day, hour, minute, second] = /^(\d{4}-\d\d-\d\d)T(\d\d)-(\d\d)-(\d\d\.\d{3})$/.exec(time) ?? [];
-    return day === undefined ? [] : [{ path: file, atMs: Date.parse(`${day}T${hour}:${minute}:${second}Z`) }];
+    return day === undefined ? [] : [{ path: file, atMs: Date.parse(`${day}T${hour}:${minute}:${second}${zone}`) }];
   });
   return found.toSorted((a, b) => b.atMs - a.atMs);
 }

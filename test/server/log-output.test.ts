@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../proto/gen/etcd/rpc.js";
 import type { LogRotation } from "../../src/server/config/config.js";
 import { LogFile } from "../../src/server/log-output.js";
@@ -37,6 +37,15 @@ async function fill(rotation: LogRotation, lines: number): Promise<unknown[]> {
 }
 
 describe("a log file", () => {
+  it("measures the age of a file that is named in local time", async () => {
+    vi.stubEnv("TZ", "Pacific/Honolulu");
+    onTestFinished(() => void vi.unstubAllEnvs());
+    // These files are 25 and 23 hours old.
+    for (const hour of [10, 12]) writeFileSync(join(directory, `a-2026-12-17T${hour}-00-00.000.log`), "");
+    await fill({ ...rules, localTime: true, ageDaysMax: 1 }, 3);
+    expect(names()).toEqual(["a-2026-12-17T12-00-00.000.log", "a-2026-12-18T11-00-02.005.log", "a.log"]);
+  });
+
   it("is rotated before it exceeds its maximum size, without losing a line", async () => {
     expect(await fill(rules, 5)).toEqual([]);
     expect(names()).toEqual(["a-2026-12-18T21-00-02.005.log", "a-2026-12-18T21-00-04.005.log", "a.log"]);
