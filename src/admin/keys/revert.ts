@@ -64,8 +64,8 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   let changes: KeyChange[] = [];
   let isAtomic = true;
   let [requestBytes, heldBytes] = [0, 0];
+  const send = (batch: readonly KeyChange[]): Promise<Attempt> => attempt(client, plan, batch);
   async function* flush(): AsyncGenerator<Reverted> {
-    const send = (batch: readonly KeyChange[]): Promise<Attempt> => attempt(client, plan, batch);
     for await (const first of batcher.each(changes, send, isAtomic ? "together" : undefined)) {
       // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
       const mustFail = isAtomic && first.changes.length === changes.length && plan.until === undefined;

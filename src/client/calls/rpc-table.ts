@@ -280,9 +280,11 @@ export function isLocalRead(facts: MethodFacts): boolean {
 }
 
 function isSerializableTxn({ success, failure }: rpc.TxnRequest): boolean {
-  const isSerializable = ({ request }: rpc.RequestOp): boolean =>
-    request?.$case === "requestRange" && request.value.serializable;
   return success.length + failure.length > 0 && success.every(isSerializable) && failure.every(isSerializable);
+}
+
+function isSerializable({ request }: rpc.RequestOp): boolean {
+  return request?.$case === "requestRange" && request.value.serializable;
 }
 
 function serializableFacts(path: string): MethodFacts {

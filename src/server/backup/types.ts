@@ -22,7 +22,7 @@ export interface BackupObserver {
 export interface ShipperOptions {
   readonly config: BackupConfig;
   readonly replica: BackupReplica;
-  /** The origin of this member's data (raft-log/origin.ts). */
+  /** The origin of this member's data (member/origin.ts). */
   readonly origin: string | undefined;
   readonly store: ObjectStore;
   readonly writer: Writer;

@@ -7,19 +7,13 @@ import { unlessAborted } from "../../base/async/abort.js";
 import { systemRandom } from "../../runtime/clock.js";
 import type { PeerOptions } from "../peer/types.js";
 import { majority } from "../raft/membership.js";
-import {
-  forcedOrigin,
-  isForcedOrigin,
-  type OriginRecord,
-  readOriginRecord,
-  writeOriginRecord,
-} from "../raft-log/origin.js";
 import type { Identity } from "../raft-log/types.js";
 import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import type { BootstrapOptions } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 import { clearLostEntries } from "./lost-entries-record.js";
+import { forcedOrigin, isForcedOrigin, type OriginRecord, readOriginRecord, writeOriginRecord } from "./origin.js";
 
 /** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;

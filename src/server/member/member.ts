@@ -20,7 +20,6 @@ import { downgradeMemberFiles } from "../offline/defrag-and-downgrade.js";
 import { createPeerUrlRequester } from "../peer/client-connection.js";
 import { startPeers } from "../peer/transport.js";
 import type { PeerNetwork } from "../peer/types.js";
-import { memberOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { prepareWalDirectory } from "../raft-log/wal-directory.js";
 import type { ReplicaLimits } from "../replica/options.js";
@@ -56,6 +55,7 @@ import {
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { assertNoLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
+import { memberOrigin, writeOriginRecord } from "./origin.js";
 import { peerMovesIn } from "./peer-moves.js";
 import type { Security } from "./tls-setup.js";
 
@@ -99,7 +99,7 @@ export interface Member {
   readonly replica: LocalReplica;
   readonly hub: WatchHub;
   readonly peers: PeerNetwork;
-  /** The origin of the member's data (raft-log/origin.ts). */
+  /** The origin of the member's data (member/origin.ts). */
   readonly origin: string | undefined;
   readonly clock: Clock;
   /** Resolves when this member has been removed from the cluster. The caller must then close the member. */
@@ -127,6 +127,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
   const opened = await openDespiteFullDisk(options);
   let peers: PeerNetwork | undefined;
   try {
+    opened.firstPeers ??= await findFirstPeers(bootstrapOptions(options), opened.durable.initial.identity.memberId);
     assertFilesAgree(opened.durable);
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
@@ -169,7 +170,7 @@ function assertVersion({ state: { reader } }: Durable): void {
 
 /**
  * Updates origin.json for this start, and returns the member's origin. The origin is an ID for the history of the member's data
- * (raft-log/origin.ts).
+ * (member/origin.ts).
  */
 async function updateOrigin(
   { config }: MemberOptions,
@@ -227,7 +228,7 @@ interface Opened {
   /** The result of {@link memberDirectory}. */
   readonly dir: string;
   /** The peers that a joining member connects to until it has received the member list. */
-  readonly firstPeers: readonly PeerAddress[];
+  firstPeers: readonly PeerAddress[] | undefined;
   /** The origin of the cluster, if the member joined it during this start. */
   readonly joinedOrigin?: string | undefined;
 }
@@ -257,13 +258,7 @@ async function reopen(options: MemberOptions, opener: DurableOpener, dir: string
   const durable = await opener.open(durableOptions(options, dir));
   // A member that joined but stopped before it received the member list must request the list again.
   const knowsMembers = durable.state.reader.members().length > 0;
-  const { memberId } = durable.initial.identity;
-  if (knowsMembers) return { durable, dir, firstPeers: [] };
-  return {
-    durable,
-    dir,
-    firstPeers: options.known?.firstPeers ?? (await findFirstPeers(bootstrapOptions(options), memberId)),
-  };
+  return { durable, dir, firstPeers: knowsMembers ? [] : options.known?.firstPeers };
 }
 
 /** Bootstraps or joins a cluster, and creates the data files. */
@@ -395,7 +390,7 @@ const graceHeartbeats = 2;
 /** Returns the dependencies of `assembleMember`, except the files and the peer connections. */
 function memberDependencies(
   { config, logger, onFatal, metrics, follower }: MemberOptions,
-  { durable, dir, firstPeers }: Opened,
+  { durable, dir, firstPeers = [] }: Opened,
 ) {
   const { initial } = durable;
   const appliedIndex = durable.state.reader.appliedIndex();

@@ -5,7 +5,7 @@ import { drainPendingEvents } from "../../base/async/timers.js";
 import { compareVersions, serverVersion } from "../../base/versions.js";
 import { computeClusterId, computeMemberId } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
-import { backupOrigin, restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
+import { backupOrigin, restoredOrigin, writeOriginRecord } from "../member/origin.js";
 import type { Bootstrap, Identity } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";

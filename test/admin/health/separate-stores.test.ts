@@ -6,7 +6,7 @@ import { findSeparateStores } from "../../../src/admin/health/separate-stores.js
 
 it("is not misled by a login that would advance the other store's log during the comparison", async () => {
   const indexes = [5n, 5n];
-  let finishLogin = () => {};
+  let finishLogin: (() => void) | undefined;
   const login = new Promise<void>((resolve) => (finishLogin = resolve)).then(() => (indexes[1] = 6n));
   const header = { clusterId: 1n, memberId: 1n, revision: 1n };
   const status = async (_: unknown, store: number) => {

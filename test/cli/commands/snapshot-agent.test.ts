@@ -4,7 +4,7 @@ import {
   copyFile,
   type FileHandle,
   mkdir,
-  open,
+  open as openFile,
   readdir,
   readFile,
   rm,
@@ -63,7 +63,7 @@ describe("snapshot agent --once", () => {
 
   it("removes old snapshots on a file system that cannot sync directories", async () => {
     const directory = await directoryWithSnapshots("smb", ["01"]);
-    await using handle = await open(directory);
+    await using handle = await openFile(directory);
     const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, "sync").mockImplementation(async function (
       this: FileHandle,
     ) {

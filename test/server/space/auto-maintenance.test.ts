@@ -139,9 +139,8 @@ describe("compaction under pressure", () => {
 
   it("repacks for a write whose client has given up, so that the client's retry fits", async () => {
     await start(1, () => ({ autoMaintenance: { minAgeMs: 1000 } }));
-    const put = (n: number, bytes: number) => write(1n, `k${n}`, "x".repeat(bytes));
-    await cluster.settle(Promise.all(Array.from({ length: 600 }, (_, n) => put(n, 900))));
-    await cluster.settle(Promise.all(Array.from({ length: 300 }, (_, n) => put(2 * n, 1))));
+    await cluster.settle(Promise.all(Array.from({ length: 600 }, (_, n) => write(1n, `k${n}`, "x".repeat(900)))));
+    await cluster.settle(Promise.all(Array.from({ length: 300 }, (_, n) => write(1n, `k${2 * n}`, "x"))));
     const { space } = cluster.replica(1n);
     const cancelled = space.admit(550 * kibibyte, { signal: AbortSignal.abort() });
     await expect(cluster.settle(cancelled)).rejects.toThrow(status.Canceled.message);

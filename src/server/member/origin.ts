@@ -10,8 +10,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { writeAtomically } from "../../base/files/atomic-write.js";
+import type { InitialState } from "../raft-log/types.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
-import type { InitialState } from "./types.js";
 
 const originFile = "origin.json";
 /** The format of a valid origin. It is restricted because origins are sent in HTTP headers and printed in logs. */
