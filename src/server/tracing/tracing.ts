@@ -36,7 +36,9 @@ export interface TracingOptions {
 }
 
 export class Tracing {
-  private readonly tracer: Tracer;
+  private readonly options: TracingOptions;
+  /** The Unix time in ms at which the monotonic clock was zero. */
+  private readonly epochMs: number;
   private readonly exporter: Exporter;
   /** The span of the current call. */
   private readonly current = new AsyncLocalStorage<OpenSpan>();
@@ -48,27 +50,27 @@ export class Tracing {
 
   constructor(options: TracingOptions) {
     this.exporter = new Exporter(options);
-    const { samplingPerMillion } = options.config;
-    this.tracer = new Tracer({ ...options, samplingPerMillion, onEnd: (span) => this.exporter.add(span) });
+    this.options = options;
+    this.epochMs = options.clock.wallMs() - options.clock.monotonicMs();
   }
 
   /** Returns the services with tracing added. */
   services(services: Services): Services {
     return wrapUnaryHandlers(services, (path, handler) => (request, context) => {
-      const parent = this.tracer.parseTraceparent(context.metadata.get("traceparent")?.[0]);
-      if (parent === "no" || (parent === undefined && !this.tracer.shouldSample())) return handler(request, context);
+      const parent = parseTraceparent(context.metadata.get("traceparent")?.[0]);
+      if (parent === "no" || (parent === undefined && !this.shouldSample())) return handler(request, context);
       const [, service = "", method = ""] = path.split("/");
-      const span = this.tracer.start({
+      const span = this.start({
         name: path.slice(1),
         kind: SpanKind.SPAN_KIND_SERVER,
         parent,
-        startedMs: this.tracer.nowMs(),
+        startedMs: this.nowMs(),
         attributes: { "rpc.system": "grpc", "rpc.service": service, "rpc.method": method },
       });
       const result = this.current.run(span, () => handler(request, context));
       result.then(
-        () => span.end(),
-        (error: unknown) => span.end(errorMessage(error)),
+        () => this.end(span, this.nowMs()),
+        (error: unknown) => this.end(span, this.nowMs(), errorMessage(error)),
       );
       return result;
     });
@@ -77,7 +79,7 @@ export class Tracing {
   /** Returns a replica that records proposals and ReadIndex waits in the current call's trace. */
   replica<Traced extends Replica>(replica: Traced): Traced {
     const propose: Replica["propose"] = async (body, options) => {
-      const startedMs = this.tracer.nowMs();
+      const startedMs = this.nowMs();
       const outcome = await replica.propose(body, options);
       const { applied } = this;
       this.record("raft", startedMs, applied.startedMs);
@@ -85,9 +87,9 @@ export class Tracing {
       return outcome as never;
     };
     const linearizableRead: Replica["linearizableRead"] = async (options) => {
-      const startedMs = this.tracer.nowMs();
+      const startedMs = this.nowMs();
       await replica.linearizableRead(options);
-      this.record("read index", startedMs, this.tracer.nowMs());
+      this.record("read index", startedMs, this.nowMs());
     };
     return Object.create(replica, {
       propose: { value: propose },
@@ -96,12 +98,12 @@ export class Tracing {
   }
 
   batchApplied({ durationMs }: AppliedBatch): void {
-    const endedMs = this.tracer.nowMs();
+    const endedMs = this.nowMs();
     this.applied = { startedMs: endedMs - durationMs, endedMs };
   }
 
   stateRead({ kind }: ObservedRead, durationMs: number): void {
-    const endedMs = this.tracer.nowMs();
+    const endedMs = this.nowMs();
     this.record(`read ${kind}`, endedMs - durationMs, endedMs);
   }
 
@@ -113,7 +115,37 @@ export class Tracing {
   private record(name: string, startedMs: number, endedMs: number): void {
     const parent = this.current.getStore();
     if (parent === undefined) return;
-    this.tracer.record({ name, kind: SpanKind.SPAN_KIND_INTERNAL, parent, startedMs }, Math.max(startedMs, endedMs));
+    this.end(this.start({ name, kind: SpanKind.SPAN_KIND_INTERNAL, parent, startedMs }), Math.max(startedMs, endedMs));
+  }
+
+  /** Whether to sample a trace that starts on this server. */
+  private shouldSample(): boolean {
+    return this.options.random.below(million) < this.options.config.samplingPerMillion;
+  }
+
+  private start(start: SpanStart): OpenSpan {
+    const { random } = this.options;
+    return { ...start, traceId: start.parent?.traceId ?? random.bytes(16), spanId: random.bytes(8) };
+  }
+
+  /** Ends a span. `failure` is the error message that the client receives. */
+  private end({ parent, startedMs, attributes = {}, ...span }: OpenSpan, endedMs: number, failure?: string): void {
+    this.exporter.add({
+      ...span,
+      parentSpanId: parent?.spanId ?? new Uint8Array(),
+      attributes: Object.entries(attributes).map(([key, value]) => textAttribute(key, value)),
+      status: failure === undefined ? undefined : { code: StatusCode.STATUS_CODE_ERROR, message: failure },
+      startTimeUnixNano: this.unixNanos(startedMs),
+      endTimeUnixNano: this.unixNanos(endedMs),
+    });
+  }
+
+  private nowMs(): number {
+    return this.options.clock.monotonicMs();
+  }
+
+  private unixNanos(monotonicMs: number): bigint {
+    return BigInt(Math.round((this.epochMs + monotonicMs) * 1000)) * 1000n;
   }
 }
 
@@ -204,15 +236,6 @@ interface Parent {
   readonly spanId: Uint8Array;
 }
 
-interface TracerOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  /** Number of new traces sampled per million. */
-  readonly samplingPerMillion: number;
-  /** Called with each sampled span when it ends. */
-  readonly onEnd: (span: Span) => void;
-}
-
 interface SpanStart {
   readonly name: string;
   readonly kind: SpanKind;
@@ -221,84 +244,21 @@ interface SpanStart {
   readonly attributes?: Readonly<Record<string, string>>;
 }
 
+type OpenSpan = SpanStart & Parent;
+
 const million = 1_000_000;
-
-/** Makes sampling decisions and creates spans. */
-class Tracer {
-  private readonly options: TracerOptions;
-  /** The Unix time in ms at which the monotonic clock was zero. */
-  private readonly epochMs: number;
-
-  constructor(options: TracerOptions) {
-    this.options = options;
-    this.epochMs = options.clock.wallMs() - options.clock.monotonicMs();
-  }
-
-  nowMs(): number {
-    return this.options.clock.monotonicMs();
-  }
-
-  /**
-   * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled, and "no" if it is not. Returns undefined if the
-   * header is missing or malformed; {@link shouldSample} then decides whether to trace the call.
-   */
-  parseTraceparent(traceparent: string | undefined): Parent | "no" | undefined {
-    const [, traceId = "", spanId = "", flags = ""] = pattern.exec(traceparent ?? "") ?? [];
-    if (/^0*$/.test(traceId) || /^0*$/.test(spanId)) return undefined;
-    const isSampled = (Number.parseInt(flags, 16) & 1) === 1;
-    return isSampled ? { traceId: Buffer.from(traceId, "hex"), spanId: Buffer.from(spanId, "hex") } : "no";
-  }
-
-  /** Whether to sample a trace that starts on this server. */
-  shouldSample(): boolean {
-    return this.options.random.below(million) < this.options.samplingPerMillion;
-  }
-
-  start(start: SpanStart): OpenSpan {
-    const { random } = this.options;
-    const traceId = start.parent?.traceId ?? random.bytes(16);
-    return new OpenSpan(this, start, { traceId, spanId: random.bytes(8) });
-  }
-
-  /** Adds a span that has already ended. */
-  record(start: SpanStart, endedMs: number): void {
-    this.start(start).end(undefined, endedMs);
-  }
-
-  finish(span: Omit<Span, "startTimeUnixNano" | "endTimeUnixNano">, startedMs: number, endedMs: number): void {
-    const times = { startTimeUnixNano: this.unixNanos(startedMs), endTimeUnixNano: this.unixNanos(endedMs) };
-    this.options.onEnd({ ...span, ...times });
-  }
-
-  private unixNanos(monotonicMs: number): bigint {
-    return BigInt(Math.round((this.epochMs + monotonicMs) * 1000)) * 1000n;
-  }
-}
 
 const pattern = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(?:-.*)?$/;
 
-class OpenSpan implements Parent {
-  readonly traceId: Uint8Array;
-  readonly spanId: Uint8Array;
-  private readonly tracer: Tracer;
-  private readonly start: SpanStart;
-
-  constructor(tracer: Tracer, start: SpanStart, { traceId, spanId }: Parent) {
-    this.tracer = tracer;
-    this.start = start;
-    this.traceId = traceId;
-    this.spanId = spanId;
-  }
-
-  /** Ends the span. `failure` is the error message that the client receives. */
-  end(failure?: string, endedMs = this.tracer.nowMs()): void {
-    const { name, kind, parent, startedMs, attributes = {} } = this.start;
-    const { traceId, spanId } = this;
-    const status = failure === undefined ? undefined : { code: StatusCode.STATUS_CODE_ERROR, message: failure };
-    const parentSpanId = parent?.spanId ?? new Uint8Array();
-    const pairs = Object.entries(attributes).map(([key, value]) => textAttribute(key, value));
-    this.tracer.finish({ traceId, spanId, parentSpanId, name, kind, attributes: pairs, status }, startedMs, endedMs);
-  }
+/**
+ * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled, and "no" if it is not. Returns undefined if the
+ * header is missing or malformed; the sampling rate then decides whether to trace the call.
+ */
+function parseTraceparent(traceparent: string | undefined): Parent | "no" | undefined {
+  const [, traceId = "", spanId = "", flags = ""] = pattern.exec(traceparent ?? "") ?? [];
+  if (/^0*$/.test(traceId) || /^0*$/.test(spanId)) return undefined;
+  const isSampled = (Number.parseInt(flags, 16) & 1) === 1;
+  return isSampled ? { traceId: Buffer.from(traceId, "hex"), spanId: Buffer.from(spanId, "hex") } : "no";
 }
 
 function textAttribute(key: string, value: string): KeyValue {
