@@ -29,7 +29,6 @@ import {
   decodeInitialMembers,
   encodeInitialMembers,
   identityChecksum,
-  type LogBase,
   logSchema,
   parseBaseRow,
   parseHardRow,
@@ -42,6 +41,7 @@ import {
   type Bootstrap,
   checkpointBytes,
   type InitialState,
+  type LogBase,
   type LogBatch,
   type LogRead,
   type PipelinedLogStore,
@@ -159,7 +159,7 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#initial = this.#load(options.loadedBytesMax);
     const { firstIndex, previousTerm, membership, stateFile } = this.#initial;
     this.#base = { firstIndex, previousTerm, membership, stateFile };
-    this.#last = this.#verifyAfter(lastPosition(this.#initial));
+    this.#last = this.#verifyAfter(this.#initial.entries.at(-1) ?? positionBefore(this.#base));
     this.#ballot = this.#initial.hardState;
     this.#durable = { last: this.#last, ballot: this.#ballot };
     this.#sentinel = new Sentinel(join(options.dir, sentinelFile));
@@ -295,14 +295,14 @@ class SqliteLogStore implements PipelinedLogStore {
    * old and the new log, so a crash in between is safe.
    */
   #install({ hardState: hard, ...others }: LogBatch, { index, term, membership, file }: SnapshotMeta): void {
-    const { firstIndex, previousTerm } = this.#base;
+    const { firstIndex } = this.#base;
     const isOnlyChange =
       others.entries.length === 0 && others.truncateFrom === undefined && others.compact === undefined;
     invariant(isOnlyChange, "a snapshot install must not be batched with other log changes", { index });
     invariant(index >= firstIndex, "a snapshot must not be older than the start of the log", { index, firstIndex });
     assertStateFileFollows(file, this.#base.stateFile);
     const base: LogBase = { firstIndex: index + 1, previousTerm: term, membership, stateFile: file };
-    this.#sentinel.lower({ index: firstIndex - 1, term: previousTerm }, this.#durable.ballot);
+    this.#sentinel.lower(positionBefore(this.#base), this.#durable.ballot);
     this.#database.writeDurably(() => {
       this.#statements.clear.run();
       this.#statements.putBase.run(toBaseRow(base));
@@ -363,7 +363,7 @@ class SqliteLogStore implements PipelinedLogStore {
 
   /** Returns the index and term of an entry in the log. `index` may also be the index just before the first entry. */
   #position(index: number): LogPosition {
-    if (index === this.#base.firstIndex - 1) return { index, term: this.#base.previousTerm };
+    if (index === this.#base.firstIndex - 1) return positionBefore(this.#base);
     const row = this.#database.read(() => this.#statements.entry.get(index));
     invariant(row !== undefined, "the log must have an entry at the requested index", { index, last: this.#last });
     assertSound(row, this.#database.path);
@@ -407,21 +407,14 @@ class SqliteLogStore implements PipelinedLogStore {
         throw new StorageFailure("corrupt", `${path} is missing a required metadata row; replace this member`);
       }
       assertIdentity(identity);
-      const { firstIndex, previousTerm, membership, stateFile } = parseBaseRow(base);
+      const logBase = parseBaseRow(base);
+      const start = positionBefore(logBase);
       return {
+        ...logBase,
         identity: { clusterId: decodeId(identity.cluster_id), memberId: decodeId(identity.member_id) },
         hardState: parseHardRow(hard),
-        firstIndex,
-        previousTerm,
-        entries: checkedEntries(
-          this.#statements.entries.iterate(),
-          { index: firstIndex - 1, term: previousTerm },
-          path,
-          bytesMax,
-        ),
-        membership,
+        entries: checkedEntries(this.#statements.entries.iterate(), start, path, bytesMax),
         initialMembers: decodeInitialMembers(identity.founders),
-        stateFile,
         bootCount: identity.boot + 1,
       };
     });
@@ -474,10 +467,9 @@ function useSmallPages(database: Database): void {
 /** Tables with a single row each. A member cannot start without these rows. */
 const singleRowTables = ["ident", "hard", "base"];
 
-function lastPosition({ entries, firstIndex, previousTerm }: InitialState): LogPosition {
-  const newest = entries.at(-1);
-  if (newest === undefined) return { index: firstIndex - 1, term: previousTerm };
-  return { index: newest.index, term: newest.term };
+/** Returns the position just before the first entry of the log. */
+function positionBefore({ firstIndex, previousTerm }: LogBase): LogPosition {
+  return { index: firstIndex - 1, term: previousTerm };
 }
 
 function assertFollows(next: LogPosition, last: LogPosition): void {

@@ -3,7 +3,7 @@ import type { HardState, MemberId, Membership } from "../raft/types.js";
 import { decodeId, encodeId, fieldsChecksum, rowChecksum } from "../sqlite/checksum.js";
 import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
-import type { StoredMember } from "./types.js";
+import type { LogBase, StoredMember } from "./types.js";
 
 /**
  * The tables of raft.db:
@@ -69,14 +69,6 @@ export function assertIdentity(row: IdentityRow): void {
 
 export function identityChecksum({ cluster_id, member_id, founders, boot }: Omit<IdentityRow, "crc">): number {
   return rowChecksum([cluster_id, member_id, founders, boot]);
-}
-
-/** The start of the log, with the membership at that point and the current state file. */
-export interface LogBase {
-  readonly firstIndex: number;
-  readonly previousTerm: number;
-  readonly membership: Membership;
-  readonly stateFile: string;
 }
 
 export interface HardRow {

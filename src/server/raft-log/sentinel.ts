@@ -46,12 +46,9 @@ export class Sentinel {
   /** Throws StorageFailure. */
   constructor(path: string, access: "readWrite" | "readOnly" = "readWrite") {
     this.path = path;
-    try {
-      // No O_TRUNC or O_APPEND: the file is overwritten in place.
-      this.#descriptor = openSync(path, access === "readOnly" ? "r" : constants.O_RDWR | constants.O_CREAT, 0o600);
-    } catch (error) {
-      throw asFailure(error, path);
-    }
+    // No O_TRUNC or O_APPEND: the file is overwritten in place.
+    const flags = access === "readOnly" ? "r" : constants.O_RDWR | constants.O_CREAT;
+    this.#descriptor = this.#io(() => openSync(path, flags, 0o600));
   }
 
   /** Returns the record, or undefined if none was written. Throws StorageFailure if the file is corrupt. */
@@ -82,11 +79,7 @@ export class Sentinel {
     this.#ballot.writeUIntLE(ballot.term, 0, termBytes);
     encodeId(ballot.vote ?? noVote).copy(this.#ballot, termBytes);
     writeChecksum(this.#ballot);
-    try {
-      writeSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0);
-    } catch (error) {
-      throw asFailure(error, this.path);
-    }
+    this.#io(() => writeSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0));
   }
 
   /**
@@ -95,11 +88,7 @@ export class Sentinel {
    */
   lower(position: LogPosition, ballot: Ballot): void {
     this.write(position, ballot);
-    try {
-      syncDescriptor(this.#descriptor);
-    } catch (error) {
-      throw asFailure(error, this.path);
-    }
+    this.#io(() => syncDescriptor(this.#descriptor));
   }
 
   /**
@@ -108,15 +97,19 @@ export class Sentinel {
    */
   create(position: LogPosition, ballot: Ballot): void {
     this.lower(position, ballot);
-    try {
-      syncDirectory(dirname(this.path));
-    } catch (error) {
-      throw asFailure(error, this.path);
-    }
+    this.#io(() => syncDirectory(dirname(this.path)));
   }
 
   close(): void {
     closeSync(this.#descriptor);
+  }
+
+  #io<T>(work: () => T): T {
+    try {
+      return work();
+    } catch (error) {
+      throw asFailure(error, this.path);
+    }
   }
 
   #readBallot(): Ballot {

@@ -8,19 +8,23 @@ export interface Identity {
   readonly memberId: MemberId;
 }
 
-/** The contents of the log store when it is opened. */
-export interface InitialState {
-  readonly identity: Identity;
-  readonly hardState: HardState;
+/** The start of the log, with the membership at that point and the current state file. */
+export interface LogBase {
   readonly firstIndex: number;
   readonly previousTerm: number;
-  readonly entries: readonly Entry[];
   /** The membership as of the entry before `firstIndex`. */
   readonly membership: Membership;
-  /** The initial members of the cluster, as given at bootstrap. Empty for a member that joined later. */
-  readonly initialMembers?: readonly StoredMember[];
   /** Name (not path) of the current state file. */
   readonly stateFile: string;
+}
+
+/** The contents of the log store when it is opened. */
+export interface InitialState extends LogBase {
+  readonly identity: Identity;
+  readonly hardState: HardState;
+  readonly entries: readonly Entry[];
+  /** The initial members of the cluster, as given at bootstrap. Empty for a member that joined later. */
+  readonly initialMembers?: readonly StoredMember[];
   /** Number of times the store has been opened. It makes request ids unique across restarts. */
   readonly bootCount: number;
 }

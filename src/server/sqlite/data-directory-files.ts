@@ -163,18 +163,19 @@ export function createNewFile(path: string): void {
 
 /** Makes the content of a file durable. */
 export function syncFile(path: string): void {
-  sync(path, "r+");
+  withDescriptor(path, "r+", syncDescriptor);
 }
 
 /** Makes a directory's entries durable. */
 export function syncDirectory(path: string): void {
-  sync(path, "r");
+  withDescriptor(path, "r", syncDescriptor);
 }
 
-function sync(path: string, flags: "r" | "r+"): void {
-  const descriptor = openSync(path, flags);
+/** Opens a file for the duration of `work`. A new file gets mode 0600. Closing the descriptor drops this process's locks on the file. */
+export function withDescriptor<T>(path: string, flags: "r" | "r+" | "wx", work: (descriptor: number) => T): T {
+  const descriptor = openSync(path, flags, fileMode);
   try {
-    syncDescriptor(descriptor);
+    return work(descriptor);
   } finally {
     closeSync(descriptor);
   }

@@ -265,7 +265,7 @@ export class Database {
    * signal.
    */
   map(bytes: number): void {
-    this.read(() => assertPragma(this.#connection, "mmap_size", bytes, bytes));
+    this.read(() => assertPragma(this.#connection, "mmap_size", bytes));
   }
 
   /** Whether the file's structure is intact. Does not verify the stored data. */
@@ -287,8 +287,7 @@ export class Database {
    * runs a no-op checkpoint.
    */
   walFrames(): { readonly all: number; readonly moved: number } {
-    const [, all, moved] = this.read(() => this.#runCheckpoint("NOOP"));
-    return { all, moved };
+    return this.read(() => this.#runCheckpoint("NOOP"));
   }
 
   /** Returns the number of WAL frames that are not checkpointed yet. */
@@ -340,9 +339,9 @@ export class Database {
    */
   resetWal(mode: "RESTART" | "TRUNCATE", waitMs: number): void {
     const previousMs = this.pragma("busy_timeout");
-    this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
+    this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs));
     this.checkpoint(mode);
-    this.read(() => assertPragma(this.#connection, "busy_timeout", previousMs, previousMs));
+    this.read(() => assertPragma(this.#connection, "busy_timeout", previousMs));
   }
 
   /**
@@ -366,7 +365,7 @@ export class Database {
 
   /** Changes {@link DatabaseOptions.journalSizeLimitBytes}. -1 means no limit. */
   setWalSizeLimit(bytes: number): void {
-    this.read(() => assertPragma(this.#connection, "journal_size_limit", bytes, bytes));
+    this.read(() => assertPragma(this.#connection, "journal_size_limit", bytes));
   }
 
   /** Changes the page size if the disk has space for that (see page-size.ts). Does nothing after a failure or during a sync. */
@@ -383,20 +382,13 @@ export class Database {
 
   /** Changes {@link DatabaseOptions.walAutocheckpointPages}. */
   setAutocheckpoint(pages: number): void {
-    this.read(() => assertPragma(this.#connection, "wal_autocheckpoint", pages, pages));
+    this.read(() => assertPragma(this.#connection, "wal_autocheckpoint", pages));
   }
 
-  #runCheckpoint(
-    mode: "NOOP" | "PASSIVE" | "RESTART" | "TRUNCATE",
-  ): readonly [busy: number, frames: number, moved: number] {
-    const rows = this.#connection.pragma(`wal_checkpoint(${mode})`) as {
-      busy: number;
-      log: number;
-      checkpointed: number;
-    }[];
-    const row = rows[0];
+  #runCheckpoint(mode: "NOOP" | "PASSIVE" | "RESTART" | "TRUNCATE"): { all: number; moved: number } {
+    const [row] = this.#connection.pragma(`wal_checkpoint(${mode})`) as { log: number; checkpointed: number }[];
     invariant(row !== undefined, "PRAGMA wal_checkpoint must return a row", { path: this.path });
-    return [row.busy, row.log, row.checkpointed];
+    return { all: row.log, moved: row.checkpointed };
   }
 
   /** Closes the file. Does nothing after a failure, because closing would checkpoint pages that cannot be trusted. */

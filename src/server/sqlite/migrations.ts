@@ -39,10 +39,17 @@ export function latestSchemaVersion({ steps }: Schema): number {
 
 export interface SchemaTarget {
   readonly path: string;
-  readonly schema: Schema;
-  /** Defaults to `readWrite`. */
+  /**
+   * Defaults to `readWrite`. A read-only connection never creates the file or the schema. It never runs a checkpoint either, even if it is
+   * the last connection to close.
+   */
   readonly access?: Access;
-  /** How a read-only connection handles a file with an older schema. Defaults to `refused`. */
+  /** The file's schema. A read-write connection creates this schema in a new file, or migrates an older file to this schema. */
+  readonly schema: Schema;
+  /**
+   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Pass `read` only if the connection reads just
+   * those tables that are the same in all schema versions.
+   */
   readonly older?: "refused" | "read";
 }
 

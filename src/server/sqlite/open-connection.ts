@@ -1,11 +1,11 @@
 /** Opens a SQLite connection: sets and verifies its pragmas, and migrates the file's schema. */
 import type BetterSqlite3 from "better-sqlite3";
-import { isError } from "../../base/error-values.js";
+import { errorCode } from "../../base/error-values.js";
 import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
 import { createFile } from "./data-directory-files.js";
-import { type Access, openSqlite } from "./driver.js";
-import { migrateUp, type Schema } from "./migrations.js";
+import { openSqlite } from "./driver.js";
+import { migrateUp, type SchemaTarget } from "./migrations.js";
 import { standardPageBytes } from "./page-size.js";
 import { asFailure, type StorageFailure, StorageRefused } from "./storage-errors.js";
 
@@ -15,13 +15,7 @@ const sqliteVersionMin = "3.51.3";
 export type Synchronous = "OFF" | "NORMAL" | "FULL";
 export const synchronousCode: Readonly<Record<Synchronous, number>> = { OFF: 0, NORMAL: 1, FULL: 2 };
 
-export interface DatabaseOptions {
-  readonly path: string;
-  /**
-   * Defaults to `readWrite`. A read-only connection never creates the file or the schema. It never runs a checkpoint either, even if it is
-   * the last connection to close.
-   */
-  readonly access?: Access;
+export interface DatabaseOptions extends SchemaTarget {
   readonly synchronous: Synchronous;
   /** `exclusive` locks out every other connection, which keeps a second server from opening the file. */
   readonly lockingMode: "exclusive" | "normal";
@@ -37,13 +31,6 @@ export interface DatabaseOptions {
   readonly busyTimeoutMs: number;
   /** Whether this connection will be the last to close. SQLite runs a checkpoint when the last connection closes. */
   readonly closesLast?: boolean;
-  /** The file's schema. A read-write connection creates this schema in a new file, or migrates an older file to this schema. */
-  readonly schema: Schema;
-  /**
-   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Pass `read` only if the connection reads just
-   * those tables that are the same in all schema versions.
-   */
-  readonly older?: "refused" | "read";
   /**
    * Called with every {@link StorageFailure} before it is thrown. This lets the member react to a failed read, which would otherwise be
    * reported only to the client.
@@ -72,7 +59,7 @@ export function openConnection(options: DatabaseOptions): BetterSqlite3.Database
     return connection;
   } catch (error) {
     connection?.close();
-    if (isBusy(error)) {
+    if (errorCode(error).startsWith("SQLITE_BUSY")) {
       throw new StorageRefused("inUse", `${options.path} is in use by another process`, { cause: error });
     }
     throw asFailure(error, options.path);
@@ -107,10 +94,10 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
 }
 
 function setReaderPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions): void {
-  assertPragma(connection, "busy_timeout", options.busyTimeoutMs, options.busyTimeoutMs);
+  assertPragma(connection, "busy_timeout", options.busyTimeoutMs);
   assertPragma(connection, "query_only", "ON", 1);
-  assertPragma(connection, "cache_size", -options.cacheSizeKib, -options.cacheSizeKib);
-  assertPragma(connection, "mmap_size", 0, 0);
+  assertPragma(connection, "cache_size", -options.cacheSizeKib);
+  assertPragma(connection, "mmap_size", 0);
   assertPragma(connection, "temp_store", "MEMORY", 2);
   assertPragma(connection, "trusted_schema", "OFF", 0);
 }
@@ -120,7 +107,7 @@ export function assertPragma(
   connection: BetterSqlite3.Database,
   name: string,
   value: string | number,
-  expected: string | number,
+  expected: string | number = value,
 ): void {
   connection.pragma(`${name} = ${value}`);
   const actual: unknown = connection.pragma(name, { simple: true });
@@ -137,8 +124,4 @@ function assertSqliteVersion(connection: BetterSqlite3.Database): void {
   const version = String(connection.prepare("SELECT sqlite_version()").pluck().get());
   if (compareVersions(version, sqliteVersionMin) >= 0) return;
   throw new StorageRefused("missingDriver", `SQLite ${version} is too old: at least ${sqliteVersionMin} is needed`);
-}
-
-function isBusy(error: unknown): boolean {
-  return isError(error) && String((error as { code?: unknown }).code).startsWith("SQLITE_BUSY");
 }

@@ -5,11 +5,9 @@
 import {
   accessSync,
   chmodSync,
-  closeSync,
   constants,
   copyFileSync,
   existsSync,
-  openSync,
   readSync,
   rmSync,
   statSync,
@@ -17,7 +15,7 @@ import {
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { isSystemError } from "../../base/go/system-errors.js";
-import { companionPath, createScratchDirectory } from "./data-directory-files.js";
+import { companionPath, createScratchDirectory, withDescriptor } from "./data-directory-files.js";
 import { isInWalMode } from "./journal-mode.js";
 import { upgradeFile } from "./migrate-file.js";
 import type { Schema } from "./migrations.js";
@@ -43,14 +41,8 @@ export interface OfflineFile {
  */
 export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
   const { path, descriptor } = file;
-  if (descriptor === undefined) {
-    const ownDescriptor = openSync(path, "r");
-    try {
-      return readOffline({ ...file, descriptor: ownDescriptor }, read);
-    } finally {
-      closeSync(ownDescriptor);
-    }
-  }
+  if (descriptor === undefined)
+    return withDescriptor(path, "r", (own) => readOffline({ ...file, descriptor: own }, read));
   try {
     if (isReadableInPlace(path, descriptor)) return withCompanionCleanup(path, () => read(path));
   } catch (error) {
@@ -126,13 +118,10 @@ function isWritable(dir: string): boolean {
 }
 
 function copyContent(source: number, to: string): void {
-  const target = openSync(to, "wx", 0o600);
-  try {
+  withDescriptor(to, "wx", (target) => {
     const buffer = Buffer.allocUnsafe(1024 * 1024);
     for (let at = 0, length = 0; (length = readSync(source, buffer, 0, buffer.length, at)) > 0; at += length) {
       writeFileSync(target, buffer.subarray(0, length));
     }
-  } finally {
-    closeSync(target);
-  }
+  });
 }
