@@ -132,6 +132,18 @@ export class CommandMachine {
     };
   }
 
+  /** Loads the in-memory parts of the state from the current file. */
+  load(): void {
+    const { store, counters, alarms, auth, hash, times } = this.#parts;
+    store.read(() => {
+      counters.load(store);
+      alarms.load();
+      auth.load();
+      hash.load(store);
+      times.load(store);
+    });
+  }
+
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
     const { store, counters, hash } = this.#parts;
     if (entries.length === 0) return [];
@@ -253,7 +265,7 @@ export class CommandMachine {
   }
 
   #execute({ body, span = 0 }: DecodedCommand, { index, term }: LogPosition, operations: Operations): Outcome {
-    const { store, alarms, hash } = this.#parts;
+    const { store, counters, alarms, hash, times } = this.#parts;
     switch (body.$case) {
       case "put":
         assertLease(store, body.value);
@@ -282,13 +294,20 @@ export class CommandMachine {
       case "alarm":
         return { response: { kind: "alarm", alarms: alarms.handle(body.value, hash) }, leases: noLeases };
       case "memberPublish":
+        publishMember(this.#parts, body.value);
+        return emptyOutcome;
       case "clusterVersionSet":
+        setClusterVersion(this.#parts, body.value);
+        times.versionSet(store, counters.revision, body.value.version);
+        return emptyOutcome;
       case "downgrade":
+        downgrade(this.#parts, body.value);
+        return emptyOutcome;
       case "trustSet":
-        this.#applyClusterMetadata(body);
+        setTrust(this.#parts, body.value);
         return emptyOutcome;
       case "timeMark":
-        this.#parts.times.mark(store, this.#parts.counters, Number(body.value.seconds), span);
+        times.mark(store, counters, Number(body.value.seconds), span);
         return emptyOutcome;
       case "auth":
         return this.#auth(body.value, index);
@@ -297,24 +316,6 @@ export class CommandMachine {
       case "memberUpdate":
       case "memberPromote":
         invariant(false, "a membership change must not be proposed as a normal command", { command: body.$case });
-    }
-  }
-
-  /** Applies commands that update cluster metadata. */
-  #applyClusterMetadata(
-    body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" | "trustSet" }>,
-  ): void {
-    const { store, counters, times } = this.#parts;
-    switch (body.$case) {
-      case "memberPublish":
-        return publishMember(this.#parts, body.value);
-      case "clusterVersionSet":
-        setClusterVersion(this.#parts, body.value);
-        return times.versionSet(store, counters.revision, body.value.version);
-      case "downgrade":
-        return downgrade(this.#parts, body.value);
-      case "trustSet":
-        return setTrust(this.#parts, body.value);
     }
   }
 

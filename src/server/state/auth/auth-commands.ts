@@ -17,10 +17,11 @@ import type {
 } from "../../../../proto/gen/internal/command.js";
 import { status, WireError, type WireStatus } from "../../../../proto/status.js";
 import { invariant } from "../../../base/invariant.js";
-import type { StateHash } from "../checks/hash.js";
+import type { HashedField, StateHash } from "../checks/hash.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import { type Auth, isRoot, permissionTypes, rootName } from "./auth-store.js";
-import type { AuthChange, KeyRange, User } from "./auth-types.js";
+import type { AuthChange, User } from "./auth-types.js";
+import { isGrantable } from "./permissions.js";
 
 /** The state that auth commands modify. */
 export interface AuthContext {
@@ -75,8 +76,7 @@ function enable({ store, hash, auth }: AuthContext): AuthChange | undefined {
 function disable(context: AuthContext): AuthChange | undefined {
   if (!context.auth.enabled) return undefined;
   context.store.tables.meta.putNumber("auth_enabled", 0);
-  context.hash.record("authDisabled");
-  bumpAuthRevision(context);
+  recordChange(context, "authDisabled");
   return { kind: "allTokensVoid" };
 }
 
@@ -90,8 +90,7 @@ function userDelete(context: AuthContext, name: string): AuthChange {
   ensure(!context.auth.enabled || name !== rootName, status.InvalidAuthMgmt);
   required(context.auth.user(name), status.UserNotFound);
   context.store.tables.users.remove(name);
-  context.hash.record("userDeleted", name);
-  bumpAuthRevision(context);
+  recordChange(context, "userDeleted", name);
   return { kind: "userTokensVoid", user: name, isDeleted: true };
 }
 
@@ -121,22 +120,18 @@ function roleAdd(context: AuthContext, name: string): AuthChange {
   ensure(name !== "", status.RoleEmpty);
   ensure(context.auth.role(name) === undefined, status.RoleAlreadyExist);
   context.store.tables.roles.insert(name);
-  context.hash.record("roleAdded", name);
-  bumpAuthRevision(context);
-  return { kind: "changed" };
+  return recordChange(context, "roleAdded", name);
 }
 
 /** Deletes a role and revokes it from all users. */
 function roleDelete(context: AuthContext, name: string): AuthChange {
-  const { auth, store, hash } = context;
+  const { auth, store } = context;
   ensure(!auth.enabled || name !== rootName, status.InvalidAuthMgmt);
   required(auth.role(name), status.RoleNotFound);
   store.tables.permissions.removeByRole(name);
   store.tables.roles.remove(name);
   for (const user of auth.users()) if (user.roles.includes(name)) store.tables.users.put(withoutRole(user, name));
-  hash.record("roleDeleted", name);
-  bumpAuthRevision(context);
-  return { kind: "changed" };
+  return recordChange(context, "roleDeleted", name);
 }
 
 /**
@@ -148,9 +143,7 @@ function roleGrantPermission(context: AuthContext, { name, perm }: AuthRoleGrant
   required(context.auth.role(name), status.RoleNotFound);
   const { key, rangeEnd, permType: type } = perm;
   context.store.tables.permissions.put({ role: name, key, rangeEnd, type });
-  context.hash.record("permissionGranted", name, hex(key), hex(rangeEnd), type);
-  bumpAuthRevision(context);
-  return { kind: "changed" };
+  return recordChange(context, "permissionGranted", name, hex(key), hex(rangeEnd), type);
 }
 
 function roleRevokePermission(
@@ -163,9 +156,7 @@ function roleRevokePermission(
   );
   ensure(granted, status.PermissionNotGranted);
   context.store.tables.permissions.remove({ role: name, key, rangeEnd });
-  context.hash.record("permissionRevoked", name, hex(key), hex(rangeEnd));
-  bumpAuthRevision(context);
-  return { kind: "changed" };
+  return recordChange(context, "permissionRevoked", name, hex(key), hex(rangeEnd));
 }
 
 /**
@@ -181,29 +172,20 @@ function tokenAssign({ auth }: AuthContext, { user, secretDigest, authRevision }
 
 function putUser(context: AuthContext, user: User): AuthChange {
   context.store.tables.users.put(user);
-  context.hash.record("user", user.name, user.passwordHash, user.noPassword, user.roles);
-  bumpAuthRevision(context);
-  return { kind: "changed" };
+  return recordChange(context, "user", user.name, user.passwordHash, user.noPassword, user.roles);
 }
 
-function bumpAuthRevision({ store, auth }: AuthContext): void {
+/** Adds a change to the state hash, and increments the auth revision. */
+function recordChange({ store, hash, auth }: AuthContext, ...fields: readonly HashedField[]): AuthChange {
+  hash.record(...fields);
   store.tables.meta.putNumber("auth_revision", auth.revision + 1);
   reload(store, auth);
+  return { kind: "changed" };
 }
 
 function reload(store: StateStore, auth: Auth): void {
   store.tables.meta.putNumber("auth_version", auth.version + 1);
   auth.load();
-}
-
-/**
- * Whether a permission can be granted on the range. The key must not be empty. The range must be a single key, be open-ended, or have start
- * < end.
- */
-function isGrantable({ key, rangeEnd }: KeyRange): boolean {
-  if (key.length === 0) return false;
-  const openEnd = rangeEnd.length === 1 && rangeEnd[0] === 0;
-  return rangeEnd.length === 0 || openEnd || Buffer.compare(key, rangeEnd) < 0;
 }
 
 function withoutRole(user: User, role: string): User {

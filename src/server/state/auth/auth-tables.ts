@@ -19,9 +19,11 @@ export class UserTable {
 
   constructor(database: Database) {
     this.#check = new RowCheck(database, "auth_user");
-    this.#all = database.statement(authSql.users);
-    this.#put = database.statement(authSql.putUser);
-    this.#remove = database.statement(authSql.removeUser);
+    this.#all = database.statement("SELECT name, password_hash, no_password, roles, crc FROM auth_user ORDER BY name");
+    this.#put = database.statement(
+      "REPLACE INTO auth_user(name, password_hash, no_password, roles, crc) VALUES (?, ?, ?, ?, ?)",
+    );
+    this.#remove = database.statement("DELETE FROM auth_user WHERE name = ?");
   }
 
   /** Sorted bytewise by name. */
@@ -56,9 +58,9 @@ export class RoleTable {
 
   constructor(database: Database) {
     this.#check = new RowCheck(database, "auth_role");
-    this.#all = database.statement(authSql.roles);
-    this.#insert = database.statement(authSql.insertRole);
-    this.#remove = database.statement(authSql.removeRole);
+    this.#all = database.statement("SELECT name, crc FROM auth_role ORDER BY name");
+    this.#insert = database.statement("INSERT INTO auth_role(name, crc) VALUES (?, ?)");
+    this.#remove = database.statement("DELETE FROM auth_role WHERE name = ?");
   }
 
   /** Returns the role names, sorted bytewise. */
@@ -107,10 +109,14 @@ export class PermissionTable {
 
   constructor(database: Database) {
     this.#check = new RowCheck(database, "auth_permission");
-    this.#all = database.statement(authSql.permissions);
-    this.#put = database.statement(authSql.putPermission);
-    this.#remove = database.statement(authSql.removePermission);
-    this.#removeRole = database.statement(authSql.removeRolePermissions);
+    this.#all = database.statement(
+      "SELECT role, key, range_end, type, crc FROM auth_permission ORDER BY role, key, range_end",
+    );
+    this.#put = database.statement(
+      "REPLACE INTO auth_permission(role, key, range_end, type, crc) VALUES (?, ?, ?, ?, ?)",
+    );
+    this.#remove = database.statement("DELETE FROM auth_permission WHERE role = ? AND key = ? AND range_end = ?");
+    this.#removeRole = database.statement("DELETE FROM auth_permission WHERE role = ?");
   }
 
   /** Sorted by role, key and range end. */
@@ -135,16 +141,3 @@ export class PermissionTable {
     this.#removeRole.run(role);
   }
 }
-
-const authSql = {
-  users: "SELECT name, password_hash, no_password, roles, crc FROM auth_user ORDER BY name",
-  putUser: "REPLACE INTO auth_user(name, password_hash, no_password, roles, crc) VALUES (?, ?, ?, ?, ?)",
-  removeUser: "DELETE FROM auth_user WHERE name = ?",
-  roles: "SELECT name, crc FROM auth_role ORDER BY name",
-  insertRole: "INSERT INTO auth_role(name, crc) VALUES (?, ?)",
-  removeRole: "DELETE FROM auth_role WHERE name = ?",
-  permissions: "SELECT role, key, range_end, type, crc FROM auth_permission ORDER BY role, key, range_end",
-  putPermission: "REPLACE INTO auth_permission(role, key, range_end, type, crc) VALUES (?, ?, ?, ?, ?)",
-  removePermission: "DELETE FROM auth_permission WHERE role = ? AND key = ? AND range_end = ?",
-  removeRolePermissions: "DELETE FROM auth_permission WHERE role = ?",
-} as const;

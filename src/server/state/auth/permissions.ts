@@ -15,7 +15,7 @@ import {
   type TxnRequest,
 } from "../../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../../proto/status.js";
-import { keyBytesAfter } from "../../../base/keys/keys.js";
+import { isOpenEnd, keyBytesAfter } from "../../../base/keys/keys.js";
 import type { StateSource } from "../file/state-tables.js";
 import { noBytes } from "../kv/key-value-codec.js";
 import type { CommandBody } from "../types.js";
@@ -172,6 +172,11 @@ export function rangeToAuthorize(range: KeyRange): KeyRange {
   return isEmpty(toSpan(range)) ? { key: range.key, rangeEnd: noBytes } : range;
 }
 
+/** Whether a permission can be granted on the range. Neither the key nor the range may be empty. */
+export function isGrantable(range: KeyRange): boolean {
+  return range.key.length > 0 && !isEmpty(toSpan(range));
+}
+
 /** The half-open interval [from, to). Unbounded if `to` is undefined. */
 interface Span {
   readonly from: Uint8Array;
@@ -217,7 +222,7 @@ export class KeySet {
 
 function toSpan({ key, rangeEnd }: KeyRange): Span {
   if (rangeEnd.length === 0) return { from: key, to: keyBytesAfter(key) };
-  if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { from: key, to: undefined };
+  if (isOpenEnd(rangeEnd)) return { from: key, to: undefined };
   return { from: key, to: rangeEnd };
 }
 

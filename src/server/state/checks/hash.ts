@@ -120,6 +120,8 @@ function hashTimestamps(
   }
 }
 
+export type HashedField = string | number | bigint | boolean | readonly string[];
+
 const changeBytes = Buffer.alloc(21);
 const indexBytes = Buffer.alloc(8);
 
@@ -175,7 +177,7 @@ export class StateHash {
   }
 
   /** Hashes a change to anything other than a key, such as a lease or a user. Different changes must have different `fields`. */
-  record(...fields: readonly (string | number | bigint | boolean | readonly string[])[]): void {
+  record(...fields: readonly HashedField[]): void {
     indexBytes.writeDoubleLE(this.#index, 0);
     const text = JSON.stringify(fields, (_key, value: unknown) => (typeof value === "bigint" ? `${value}n` : value));
     this.#value = crc32(text, crc32(indexBytes, this.#value));

@@ -2,15 +2,15 @@
 import { existsSync, statSync } from "node:fs";
 import { InvariantError } from "../../../base/invariant.js";
 import type { Membership } from "../../raft/types.js";
-import { Database, readOnlyOptions } from "../../sqlite/database.js";
+import type { Database } from "../../sqlite/database.js";
 import { upgradeFile } from "../../sqlite/migrate-file.js";
-import { withCompanionCleanup } from "../../sqlite/read-offline.js";
 import { StorageFailure, StorageRefused } from "../../sqlite/storage-errors.js";
 import { checkConsistency, Inconsistent } from "../checks/consistency.js";
 import { decodePair } from "../kv/key-value-codec.js";
 import { RevisionTable, revisionId } from "../kv/revision-table.js";
 import { stateSchema } from "../schema.js";
 import { MemberTable, MetaTable, toMembership } from "./small-tables.js";
+import { withIdleFile } from "./state-tables.js";
 
 /** Summary of a state file. */
 export interface StateFileSummary {
@@ -122,25 +122,7 @@ export function readStateSummary(path: string): StateFileSummary | undefined {
 }
 
 function withFile<T>(path: string, work: (database: Database) => T, older: "refused" | "read" = "refused"): T {
-  return withCompanionCleanup(path, () => {
-    const database = openFile(path, older);
-    try {
-      return work(database);
-    } finally {
-      database.close();
-    }
-  });
-}
-
-function openFile(path: string, older: "refused" | "read"): Database {
-  return new Database({
-    path,
-    ...readOnlyOptions,
-    cacheSizeKib: 16 * 1024,
-    busyTimeoutMs: 0,
-    schema: stateSchema,
-    older,
-  });
+  return withIdleFile(path, { cacheSizeKib: 16 * 1024, older }, work);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Opens a read-only connection to a state file. It sees the latest SQLite commit, and the batches that were applied after that commit. */
 
 import { basename, dirname, join } from "node:path";
-import { Database, readOnlyOptions } from "../../sqlite/database.js";
+import type { Database } from "../../sqlite/database.js";
 import type { StorageFailure } from "../../sqlite/storage-errors.js";
 import { toAlarms } from "../alarms.js";
 import { CachedAuth } from "../auth/auth-store.js";
@@ -11,9 +11,8 @@ import type { PendingCounters } from "../index/pending-rows.js";
 import type { PreviousReader } from "../kv/put-and-delete.js";
 import { previousReader } from "../kv/watch-history.js";
 import { LocalReader } from "../reader.js";
-import { stateSchema } from "../schema.js";
 import type { Alarm, RangeOnWorker, ReadOnWorker, StateReader, StateSize } from "../types.js";
-import { databaseSize, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
+import { databaseSize, openReadOnly, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
 
 export interface StateReaderOptions {
   readonly dir: string;
@@ -264,12 +263,5 @@ class ReadStore implements StateSource {
 const cacheSizeKib = 8 * 1024;
 
 function openDatabase({ dir, onFailure }: ReadStoreOptions, file: string): Database {
-  return new Database({
-    path: join(dir, file),
-    ...readOnlyOptions,
-    cacheSizeKib,
-    busyTimeoutMs: 5000,
-    schema: stateSchema,
-    onFailure,
-  });
+  return openReadOnly(join(dir, file), { cacheSizeKib, onFailure });
 }

@@ -135,10 +135,6 @@ class SqliteState implements State {
   readonly #store: StateStore;
   readonly #markIntervalEntries: number | undefined;
   readonly #counters = new Counters();
-  readonly #alarms: Alarms;
-  readonly #auth: Auth;
-  readonly #hash: StateHash;
-  readonly #times = new TimestampRecorder();
   readonly #machine: CommandMachine;
   readonly #selfCheck: SelfCheck;
 
@@ -147,19 +143,18 @@ class SqliteState implements State {
     this.#store = store;
     this.#selfCheck = new SelfCheck(store);
     this.#markIntervalEntries = markIntervalEntries;
-    this.#alarms = new Alarms(store);
-    this.#auth = new Auth(store);
+    const counters = this.#counters;
+    const alarms = new Alarms(store);
+    const auth = new Auth(store);
     const previous = previousReader(store, () => this.#counters.compactRevision, true);
-    this.#hash = new StateHash(markIntervalEntries);
-    const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
     this.#machine = new CommandMachine({
       store,
       counters,
       alarms,
       auth,
       previous,
-      hash,
-      times,
+      hash: new StateHash(markIntervalEntries),
+      times: new TimestampRecorder(),
       groupCommit,
       responder,
     });
@@ -170,7 +165,7 @@ class SqliteState implements State {
       return counters;
     };
     this.reader = new LocalReader({ store, counters, committed, alarms, auth: source });
-    this.#load();
+    this.#machine.load();
   }
 
   get file(): string {
@@ -238,7 +233,7 @@ class SqliteState implements State {
   switchFile(file: string, commit: () => void): void {
     this.#store.switchTo(file, commit);
     this.#selfCheck.restart();
-    this.#load();
+    this.#machine.load();
   }
 
   close(): void {
@@ -247,16 +242,6 @@ class SqliteState implements State {
 
   abandon(): void {
     this.#store.abandon();
-  }
-
-  #load(): void {
-    this.#store.read(() => {
-      this.#counters.load(this.#store);
-      this.#alarms.load();
-      this.#auth.load();
-      this.#hash.load(this.#store);
-      this.#times.load(this.#store);
-    });
   }
 }
 

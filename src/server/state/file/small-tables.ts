@@ -222,12 +222,14 @@ export class LeaseTable {
 
   constructor(database: Database) {
     this.#check = new RowCheck(database, "lease");
-    this.#get = database.rawStatement(leaseSql.get);
-    this.#beside = database.rawStatement(leaseSql.beside);
-    this.#all = database.rawStatement(leaseSql.all);
+    this.#get = database.rawStatement("SELECT id, ttl, remaining, crc FROM lease WHERE id = ?");
+    this.#beside =
+      database.rawStatement(`SELECT * FROM (SELECT id, ttl, remaining, crc FROM lease WHERE id < ? ORDER BY id DESC LIMIT 1)
+    UNION ALL SELECT * FROM (SELECT id, ttl, remaining, crc FROM lease WHERE id > ? ORDER BY id LIMIT 1)`);
+    this.#all = database.rawStatement("SELECT id, ttl, remaining, crc FROM lease ORDER BY id");
     this.#atOffset = database.rawStatement("SELECT 1 FROM lease LIMIT 1 OFFSET +?");
-    this.#insert = database.statement(leaseSql.insert);
-    this.#checkpoint = database.statement(leaseSql.checkpoint);
+    this.#insert = database.statement("INSERT INTO lease(id, ttl, remaining, crc) VALUES (?, ?, ?, ?)");
+    this.#checkpoint = database.statement("UPDATE lease SET remaining = ?, crc = ? WHERE id = ?");
     this.#remove = database.statement("DELETE FROM lease WHERE id = ?");
   }
 
@@ -270,15 +272,6 @@ export class LeaseTable {
   }
 }
 
-export const leaseSql = {
-  get: "SELECT id, ttl, remaining, crc FROM lease WHERE id = ?",
-  beside: `SELECT * FROM (SELECT id, ttl, remaining, crc FROM lease WHERE id < ? ORDER BY id DESC LIMIT 1)
-    UNION ALL SELECT * FROM (SELECT id, ttl, remaining, crc FROM lease WHERE id > ? ORDER BY id LIMIT 1)`,
-  all: "SELECT id, ttl, remaining, crc FROM lease ORDER BY id",
-  insert: "INSERT INTO lease(id, ttl, remaining, crc) VALUES (?, ?, ?, ?)",
-  checkpoint: "UPDATE lease SET remaining = ?, crc = ? WHERE id = ?",
-} as const;
-
 /** Returns the Raft configuration that consists of these members. */
 export function toMembership(members: readonly StoredMember[]): Membership {
   return {
@@ -304,9 +297,11 @@ export class MemberTable {
 
   constructor(database: Database) {
     this.#check = new RowCheck(database, "member");
-    this.#all = database.statement(memberSql.all);
+    this.#all = database.statement("SELECT id, name, peer_urls, client_urls, learner, crc FROM member ORDER BY id");
     this.#remove = database.statement("DELETE FROM member WHERE id = ?");
-    this.#put = database.statement(memberSql.put);
+    this.#put = database.statement(
+      "REPLACE INTO member(id, name, peer_urls, client_urls, learner, crc) VALUES (?, ?, ?, ?, ?, ?)",
+    );
   }
 
   /** Sorted by ID. */
@@ -333,11 +328,6 @@ export class MemberTable {
     this.#remove.run(encodeId(id));
   }
 }
-
-export const memberSql = {
-  all: "SELECT id, name, peer_urls, client_urls, learner, crc FROM member ORDER BY id",
-  put: "REPLACE INTO member(id, name, peer_urls, client_urls, learner, crc) VALUES (?, ?, ?, ?, ?, ?)",
-} as const;
 
 /** IDs of removed members, which can never rejoin. */
 export class RemovedTable {

@@ -8,11 +8,11 @@ import { basename, dirname, join } from "node:path";
 import { invariant } from "../../../base/invariant.js";
 import type { Throttle } from "../../sqlite/copy-rows.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../../sqlite/data-directory-files.js";
-import { Database, readOnlyOptions } from "../../sqlite/database.js";
+import { Database } from "../../sqlite/database.js";
 import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { downgradeFile } from "../../sqlite/migrate-file.js";
 import { latestSchemaVersion, schemaVersionFor } from "../../sqlite/migrations.js";
-import { hasWal, withCompanionCleanup } from "../../sqlite/read-offline.js";
+import { hasWal } from "../../sqlite/read-offline.js";
 import {
   ExportFailed,
   isDiskFull,
@@ -25,7 +25,14 @@ import { privateRecentMemory, type RecentMemory } from "../index/memory.js";
 import { WriterSlots } from "../index/writer-slots.js";
 import { smallTables, stateSchema } from "../schema.js";
 import type { CheckpointPart, HeldReadPoint, StateSize } from "../types.js";
-import { databaseSize, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
+import {
+  databaseSize,
+  openReadOnly,
+  SnapshotTables,
+  type StateSource,
+  type StateTables,
+  withIdleFile,
+} from "./state-tables.js";
 import { StateWriter } from "./state-writer.js";
 
 export interface StateStoreOptions {
@@ -304,8 +311,7 @@ export class StateStore implements StateSource {
       return undefined;
     this.writer.mergeAll();
     const [database, readPoints] = [this.#database, this.#readPoints];
-    const limits = { cacheSizeKib: 100, busyTimeoutMs: 5000 };
-    const reader = new Database({ path: database.path, ...readOnlyOptions, ...limits, schema: stateSchema });
+    const reader = openReadOnly(database.path, { cacheSizeKib: 100 });
     reader.holdSnapshot();
     readPoints.add(reader);
     this.#suspendCheckpoints();
@@ -375,7 +381,7 @@ export class StateStore implements StateSource {
 
 /** Brings the key index of a file up to date. No other connection may have the file open. The change is durable on return. */
 export function mergeStateFile(path: string, throttle?: Throttle): void {
-  if (!withCompanionCleanup(path, () => hasUnmergedChanges(path))) return;
+  if (!withIdleFile(path, { cacheSizeKib: 100, older: "read" }, hasUnmergedChanges)) return;
   const recent = privateRecentMemory();
   const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "copy", recent });
   try {
@@ -387,14 +393,8 @@ export function mergeStateFile(path: string, throttle?: Throttle): void {
   store.close();
 }
 
-function hasUnmergedChanges(path: string): boolean {
-  const limits = { cacheSizeKib: 100, busyTimeoutMs: 0 };
-  const database = new Database({ path, ...readOnlyOptions, ...limits, schema: stateSchema, older: "read" });
-  try {
-    return database.read(() => database.hasUnmergedChanges());
-  } finally {
-    database.close();
-  }
+function hasUnmergedChanges(database: Database): boolean {
+  return database.read(() => database.hasUnmergedChanges());
 }
 
 function openDatabase(path: string, { mode, isBulkLoad, unsafeNoFsync, onFailure }: StateStoreOptions): Database {

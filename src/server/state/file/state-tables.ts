@@ -1,6 +1,7 @@
-/** The tables of a state file, as one connection sees them. */
+/** The tables of a state file, as one connection sees them, and read-only connections to the file. */
 import { basename } from "node:path";
-import type { Database } from "../../sqlite/database.js";
+import { Database, type DatabaseOptions, readOnlyOptions } from "../../sqlite/database.js";
+import { withCompanionCleanup } from "../../sqlite/read-offline.js";
 import { PermissionTable, RoleTable, UserTable } from "../auth/auth-tables.js";
 import { KeyIndex } from "../index/key-index.js";
 import { KeyTable } from "../index/key-table.js";
@@ -9,6 +10,7 @@ import { RecentReader } from "../index/reader.js";
 import { RecentView } from "../index/view.js";
 import { Scanner } from "../kv/range-scan.js";
 import { RevisionTable } from "../kv/revision-table.js";
+import { stateSchema } from "../schema.js";
 import { SpanTable } from "../time/timestamp-milliseconds.js";
 import { TimestampTable } from "../time/timestamp-table.js";
 import type { StateSize } from "../types.js";
@@ -112,4 +114,22 @@ export function databaseSize(database: Database): StateSize {
   const pages = database.pragma("page_count");
   const freePages = database.pragma("freelist_count");
   return { allocatedBytes: pages * pageBytes, inUseBytes: (pages - freePages) * pageBytes };
+}
+
+type ReadOptions = Pick<DatabaseOptions, "cacheSizeKib" | "older" | "onFailure">;
+
+export function openReadOnly(path: string, options: ReadOptions, busyTimeoutMs = 5000): Database {
+  return new Database({ path, ...readOnlyOptions, ...options, busyTimeoutMs, schema: stateSchema });
+}
+
+/** Reads a state file that no connection is writing, and leaves no companion files behind. */
+export function withIdleFile<T>(path: string, options: ReadOptions, work: (database: Database) => T): T {
+  return withCompanionCleanup(path, () => {
+    const database = openReadOnly(path, options, 0);
+    try {
+      return work(database);
+    } finally {
+      database.close();
+    }
+  });
 }

@@ -1,6 +1,6 @@
 /** Executes single put, delete and range operations, either as standalone commands or as the steps of a transaction. */
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
-import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
+import type { DeleteRangeRequest, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { invariant } from "../../../base/invariant.js";
 import type { KeyRow } from "../../sqlite/checksum.js";
@@ -8,10 +8,10 @@ import type { StateHash } from "../checks/hash.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { KeyRef } from "../index/key-table.js";
-import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "../types.js";
+import type { AppliedChanges, Change, ChangeCounts } from "../types.js";
 import { liveKeys } from "./key-pages.js";
 import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
-import { range, toKeyInterval } from "./range.js";
+import { toKeyInterval } from "./range.js";
 import type { ResponseBudget } from "./response-budget.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
 
@@ -25,12 +25,6 @@ export interface WriterParts {
   readonly store: StateStore;
   readonly previous: PreviousReader;
   readonly hash: StateHash;
-}
-
-export interface NewValue {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly lease: bigint;
 }
 
 /** Estimated memory of a {@link StoredChange}, excluding its key and value. */
@@ -80,7 +74,7 @@ export class RevisionWriter {
   }
 
   /** Writes a new value for a key. `current` is the key's row in the key index, and must have been read in this SQLite transaction. */
-  put({ key, value, lease }: NewValue, current: KeyRow | undefined): void {
+  put({ key, value, lease }: Pick<Pair, "key" | "value" | "lease">, current: KeyRow | undefined): void {
     const modRevision = this.#base + 1;
     const exists = current !== undefined && !current.dead;
     const createRevision = exists ? Number(current.createRevision) : modRevision;
@@ -213,12 +207,4 @@ export function deletionsMax({ tables: { scanner } }: StateSource, request: Dele
  */
 export function assertChangesFit(changesMax: number): void {
   if (changesMax > revisionChangesMax) throw new WireError(status.RequestTooLarge);
-}
-
-/** Executes a range inside a Txn request. The changes that the Txn has made so far are visible as the latest revision. */
-export function rangeWithin(
-  { store, writer, compactRevision, budget }: Operations,
-  request: RangeRequest,
-): RangeResult {
-  return range(store, { revision: writer.revision, compactRevision }, request, budget);
 }

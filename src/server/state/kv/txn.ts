@@ -31,7 +31,6 @@ import {
   deletionsMax,
   type Operations,
   put,
-  rangeWithin,
   reusesExisting,
 } from "./put-and-delete.js";
 import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
@@ -150,11 +149,12 @@ function run({ succeeded, steps }: ExecutionPath, execute: (operation: RequestOp
 }
 
 function perform(operations: Operations, { request }: RequestOp): ResponseOp {
-  const { writer } = operations;
+  const { store, writer, compactRevision, budget } = operations;
   switch (request?.$case) {
     case "requestRange":
-      if (operations.budget.isExceeded) return { response: undefined };
-      return rangeResponse(rangeWithin(operations, request.value));
+      if (budget.isExceeded) return { response: undefined };
+      // The changes that the transaction has made so far are visible as the latest revision.
+      return rangeResponse(range(store, { revision: writer.revision, compactRevision }, request.value, budget));
     case "requestPut": {
       const prevKv = put(operations, request.value);
       return { response: { $case: "responsePut", value: { header: headerInTxn(writer.revision), prevKv } } };
