@@ -3,7 +3,7 @@ import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { unlessAborted } from "./abort.js";
 
 /** The timers of a real or simulated clock. `after` returns a function that cancels the timer. */
-interface Timers {
+export interface Timers {
   after(delayMs: number, callback: () => void): () => void;
 }
 

@@ -38,7 +38,7 @@ export interface ServiceDependencies {
  */
 export async function discoverByService(
   service: DiscoveryService,
-  self: { readonly memberId: bigint; readonly member: string },
+  self: Omit<Registration, "token">,
   { clock, logger, signal }: ServiceDependencies,
 ): Promise<readonly string[]> {
   await using client = createClient(clientOptions(service));

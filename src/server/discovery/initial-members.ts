@@ -26,7 +26,7 @@ export async function resolveInitialCluster(config: ServerConfig, deps: Discover
   const { names = systemNameService, logger } = deps;
   switch (discovery.kind) {
     case "none":
-      return withMatchingUrls(config, config.initialCluster, names);
+      return withMatchingUrls(config, names);
     case "dns":
       return withInitialCluster(config, await discoverByDns({ ...discovery, name, peerUrls }, { names, logger }));
     case "service": {
@@ -58,13 +58,9 @@ function withInitialCluster(config: ServerConfig, initialCluster: readonly Initi
  * addresses, uses the URLs from the initial cluster, as the other members do. Any other mismatch is reported later, when the initial
  * cluster is validated.
  */
-async function withMatchingUrls(
-  config: ServerConfig,
-  initialCluster: readonly InitialMember[],
-  names: NameService,
-): Promise<ServerConfig> {
+async function withMatchingUrls(config: ServerConfig, names: NameService): Promise<ServerConfig> {
+  const { initialCluster, initialAdvertisePeerUrls: advertised } = config;
   const known = initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
-  const advertised = config.initialAdvertisePeerUrls;
   if (known.length !== advertised.length || known.every((url) => advertised.includes(url))) return config;
   const resolved = await Promise.all([known, advertised].map((urls) => resolvedUrls(urls, names)));
   return resolved[0] !== undefined && resolved[0] === resolved[1] ? withInitialCluster(config, initialCluster) : config;

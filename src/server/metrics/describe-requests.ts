@@ -6,10 +6,9 @@
 import {
   AlarmRequest_AlarmAction,
   AlarmType,
-  type AuthRoleGrantPermissionRequest,
-  type AuthRoleRevokePermissionRequest,
   type Compare,
   Compare_CompareTarget,
+  type PutRequest,
   type RangeRequest,
   type RequestOp,
   type TxnRequest,
@@ -89,23 +88,16 @@ function describeAuth(op: NonNullable<Auth["op"]>): string {
     case "roleDelete":
       return `${what}:<role:${quoted(op.value.role)} >`;
     case "roleGrantPermission":
+      return `${what}:<${quoted(op.value.name)} >`;
     case "roleRevokePermission":
-      return `${what}:<${quoted(getRoleName(op.value))} >`;
+      return `${what}:<${quoted(op.value.role)} >`;
     case "tokenAssign":
       return `authenticate:<name:${quoted(op.value.user)}>`;
   }
 }
 
-function getRoleName(request: AuthRoleGrantPermissionRequest | AuthRoleRevokePermissionRequest): string {
-  return "role" in request ? request.role : request.name;
-}
-
 /** Returns text such as `key:"foo" value_size:11 `, followed by the lease if there is one. */
-export function describePut(put: {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly lease: bigint;
-}): string {
+export function describePut(put: PutRequest): string {
   const lease = put.lease === 0n ? "" : `lease:${put.lease} `;
   return `key:${quoted(put.key)} value_size:${put.value.length} ${lease}`;
 }

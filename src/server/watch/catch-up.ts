@@ -149,7 +149,13 @@ export class CatchUpReader {
     const revisionsMax = blockRevisionsMax - content.revisionsBefore(revision);
     const page = { ...this.pageAt(position), readsUnswept: isDelayed };
     const { state } = this.source;
-    return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
+    try {
+      return state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page);
+    } catch (error) {
+      // Checking in advance is not enough, because another thread can compact at any time.
+      if (isCompacted(error)) return undefined;
+      throw error;
+    }
   }
 
   /** Yields the changes of one revision, and holds only one page of them. Throws WireError Compacted if they were deleted. */
@@ -184,19 +190,6 @@ export class CatchUpReader {
   /** Clears the cache. Called when no watcher is behind, or when the state was replaced. */
   clearCache(): void {
     this.blocks = [];
-  }
-}
-
-/**
- * Runs `read`, and returns undefined if its revision is compacted. Checking in advance is not enough, because another thread can compact at
- * any time.
- */
-function unlessCompacted<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (isCompacted(error)) return undefined;
-    throw error;
   }
 }
 

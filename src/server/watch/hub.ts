@@ -4,13 +4,14 @@
  * large batch is delivered over several time slices (see work-queue.ts).
  */
 
+import type { Timers } from "../../base/async/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { Contention, contentionTickMs } from "../../serving/watch-contention.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
-import { type SharedStreamState, type Timers, WatchStream, type WatchTally } from "./stream.js";
+import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
 import { type AuthUpdate, defaultWatchLimits, ordinaryChangesMax, type Watcher, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";

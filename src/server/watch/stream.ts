@@ -4,6 +4,7 @@
  */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
+import type { Timers } from "../../base/async/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys/keys.js";
 import type { Contention } from "../../serving/watch-contention.js";
@@ -56,11 +57,6 @@ export interface EventsMessage {
   readonly sizeBytes: number;
   /** Set if the events count against the limit for all streams. */
   shared: SharedEvents | undefined;
-}
-
-export interface Timers {
-  /** Returns a function that cancels the timer. */
-  after(ms: number, run: () => void): () => void;
 }
 
 /** State that the hub shares with all streams. */
