@@ -20,8 +20,8 @@ export const diskMutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/config/bootstrap-checks.ts",
-        find: "return clientUrls.length > 0 ?",
-        replace: "return clientUrls.length < 0 ?",
+        find: "known.clientUrls.length > 0 ?",
+        replace: "known.clientUrls.length < 0 ?",
       },
     ],
   },

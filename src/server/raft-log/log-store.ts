@@ -159,7 +159,8 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#initial = this.#load(options.loadedBytesMax);
     const { firstIndex, previousTerm, membership, stateFile } = this.#initial;
     this.#base = { firstIndex, previousTerm, membership, stateFile };
-    this.#last = this.#verifyAfter(this.#initial.entries.at(-1) ?? positionBefore(this.#base));
+    const { index, term } = this.#initial.entries.at(-1) ?? positionBefore(this.#base);
+    this.#last = this.#verifyAfter({ index, term });
     this.#ballot = this.#initial.hardState;
     this.#durable = { last: this.#last, ballot: this.#ballot };
     this.#sentinel = new Sentinel(join(options.dir, sentinelFile));

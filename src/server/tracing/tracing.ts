@@ -192,7 +192,8 @@ class Exporter {
     this.cancel = undefined;
     await this.sending;
     const spans = this.waiting;
-    if (spans.length === 0) return;
+    // An earlier call may just have taken the spans.
+    if (spans.length === 0) return await this.sending;
     this.waiting = [];
     this.sending = this.send(spans).then(
       () => this.report(undefined),
