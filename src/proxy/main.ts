@@ -16,7 +16,7 @@ import {
 import { boundNewSpace } from "../runtime/v8-new-space.js";
 import { type FlagTable, withDefaults } from "../serving/flags.js";
 import { ListenError } from "../serving/listen/multiplexed-port.js";
-import { TlsRefused } from "../serving/tls/config-and-pem-parsing.js";
+import { TlsRefused } from "../serving/tls/config.js";
 import {
   gatewayFlags,
   grpcProxyFlags,

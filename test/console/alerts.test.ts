@@ -1,6 +1,6 @@
 /** Tests how the console presents the findings of the `doctor` checks. */
 import { describe, expect, it } from "vitest";
-import { type MemberFacts, unknown } from "../../src/admin/health/facts-and-findings.js";
+import { type MemberFacts, unknown } from "../../src/admin/health/types.js";
 import { formatShortage } from "../../src/base/files/disk-shortage.js";
 import { buildAlerts } from "../../src/console/host/handlers/alerts.js";
 import { cluster, member, metrics, status } from "../admin/health/fake-facts.js";

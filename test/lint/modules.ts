@@ -183,8 +183,9 @@ const modules: readonly Module[] = [
       runtime,
       raftTypes,
       "src/grpc/",
-      "src/server/member/origin.ts",
+      "src/server/raft-log/types.ts",
       "src/server/replica/types.ts",
+      "src/server/sqlite/storage-errors.ts",
       "src/serving/tls/",
       "src/serving/listen/",
       "proto/",
@@ -208,15 +209,7 @@ const modules: readonly Module[] = [
   // The configuration includes the TLS options, but not the TLS implementation.
   {
     prefix: "src/server/config/",
-    mayImport: [
-      base,
-      backup,
-      runtime,
-      flags,
-      urls,
-      "src/serving/tls/config-and-pem-parsing.ts",
-      "src/serving/tls/flags.ts",
-    ],
+    mayImport: [base, backup, runtime, flags, urls, "src/serving/tls/config.ts", "src/serving/tls/flags.ts"],
   },
   {
     prefix: "src/server/discovery/",
@@ -257,7 +250,7 @@ const modules: readonly Module[] = [
       "src/server/config/",
       sqlite,
       "src/server/raft-log/",
-      "src/server/member/origin.ts",
+      "src/server/peer/origin.ts",
       "src/server/state/",
       "proto/",
     ],

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import type { Logger } from "../../src/runtime/logger.js";
 import { parseConfig } from "../../src/server/config/parse.js";
-import { createLayout } from "../../src/server/dev/directories-and-ports.js";
+import { createLayout } from "../../src/server/dev/layout.js";
 import { snapshotFilesIn } from "../../src/server/replica/snapshots/snapshot-files.js";
 import { type RunningServer, startServerWith } from "../../src/server/server.js";
 import { makeCertificates } from "../../src/server/testing/local-server.js";

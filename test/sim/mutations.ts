@@ -361,12 +361,12 @@ export const mutations: readonly Mutation[] = [
     only: ["learner", "replace", "delay"],
     patches: [
       {
-        file: "src/server/raft/messages-and-proposals.ts",
+        file: "src/server/raft/proposals.ts",
         find: 'if (isChangePending(state)) return "changePending";',
         replace: "",
       },
       {
-        file: "src/server/raft/messages-and-proposals.ts",
+        file: "src/server/raft/proposals.ts",
         find: 'return log.lastChange > log.applied || (state.role === "leader" && state.noopIndex > log.applied);',
         replace: "return log.lastChange < 0;",
       },
@@ -395,7 +395,7 @@ export const mutations: readonly Mutation[] = [
     bug: "a forwarded proposal that arrives twice is appended twice",
     patches: [
       {
-        file: "src/server/raft/messages-and-proposals.ts",
+        file: "src/server/raft/proposals.ts",
         find: 'if (state.role !== "leader" || !isNew(state, message)) return;',
         replace: 'if (state.role !== "leader") return;',
       },

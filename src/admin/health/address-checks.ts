@@ -2,7 +2,7 @@
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, findPerMember, found, listed, metricOf } from "./check-support.js";
-import type { Finding, MemberFacts } from "./facts-and-findings.js";
+import type { Finding, MemberFacts } from "./types.js";
 
 interface Problem {
   readonly name: string;

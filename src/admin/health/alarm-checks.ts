@@ -14,7 +14,7 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./types.js";
 
 type AlarmHelp = Pick<Finding, "meaning" | "help">;
 

@@ -2,7 +2,7 @@
 import { humanSize } from "../../base/text/format-numbers.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, hasAutoMaintenance, listed, metricOf, noFindings, statuses } from "./check-support.js";
-import type { Facts, Finding, Outcome } from "./facts-and-findings.js";
+import type { Facts, Finding, Outcome } from "./types.js";
 
 function partlyMaintained({ members }: Facts): Outcome {
   const without = members.filter((member) => member.metrics.kind === "known" && !hasAutoMaintenance(member));

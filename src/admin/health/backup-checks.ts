@@ -3,7 +3,7 @@ import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { type BackupFault, fetchBackupState, findBackupFaults } from "./backup-status.js";
 import { type Check, found, metricOf, noFindings, skipped } from "./check-support.js";
-import { type Facts, type Finding, known, type MemberFacts, unknown } from "./facts-and-findings.js";
+import { type Facts, type Finding, known, type MemberFacts, unknown } from "./types.js";
 
 /** `endpoint` is that of a member with a quorum. If the listing of the object store takes too long, uses the status without it. */
 export async function fetchBackup(

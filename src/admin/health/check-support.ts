@@ -13,7 +13,7 @@ import {
   type Outcome,
   type Unknown,
   unknown,
-} from "./facts-and-findings.js";
+} from "./types.js";
 
 /** A `doctor` check. It is a pure function of the facts, which are the data that `doctor` has collected from the cluster beforehand. */
 export interface Check {

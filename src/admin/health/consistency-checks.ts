@@ -11,7 +11,7 @@ import {
   rejoinAdvice,
   restoreQuorumAdvice,
 } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./types.js";
 
 function clustersDiffer({ clusters, isManaged }: Facts): Outcome {
   const [first, ...others] = clusters;

@@ -11,9 +11,9 @@ import {
   mtuAdvice,
   rolledBackWithoutQuorumAdvice,
 } from "./check-support.js";
-import { type Finding, unknown } from "./facts-and-findings.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./quorum-checks.js";
+import { type Finding, unknown } from "./types.js";
 import { slowApplyFinding, slowRequests, stalledDiskFinding } from "./write-checks.js";
 
 type NamedFinding = Finding & { readonly name: string };

@@ -15,7 +15,6 @@ import { listed } from "./check-support.js";
 import { consistencyChecks } from "./consistency-checks.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { expiryChecks } from "./expiry-checks.js";
-import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
 import { gather } from "./gather-facts.js";
 import { machineChecks } from "./machine-checks.js";
 import { memberChecks } from "./member-checks.js";
@@ -23,6 +22,7 @@ import { peerCertificateCheck } from "./peer-certificate-check.js";
 import { getQuorum, quorumChecks } from "./quorum-checks.js";
 import { spaceChecks } from "./space-checks.js";
 import { trustChecks } from "./trust-checks.js";
+import type { Facts, Finding, SkippedCheck } from "./types.js";
 import { writeChecks } from "./write-checks.js";
 
 // Re-exported so that callers need only one dynamic import. Each dynamic import adds to the code that every command loads at startup.

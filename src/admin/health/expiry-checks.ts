@@ -3,14 +3,7 @@ import { assessExpiry, type Lifetime } from "../../certificates/lifetime.js";
 import type { Certificate } from "../members/certificates.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, isResponding, listed } from "./check-support.js";
-import {
-  type Facts,
-  type Finding,
-  knownValue,
-  type MemberFacts,
-  type Outcome,
-  type SkippedCheck,
-} from "./facts-and-findings.js";
+import { type Facts, type Finding, knownValue, type MemberFacts, type Outcome, type SkippedCheck } from "./types.js";
 
 function certificateExpires({ nowMs, members, ownCertificate, isManaged = false }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];

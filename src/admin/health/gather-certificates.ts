@@ -5,7 +5,7 @@ import { trustService } from "../credentials/trust-calls.js";
 import { certificatesAt, toCertificate } from "../members/certificates.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { probePeerPort } from "../members/peer-port-probe.js";
-import { type Facts, known, knownValue, type MemberFacts, unknown } from "./facts-and-findings.js";
+import { type Facts, known, knownValue, type MemberFacts, unknown } from "./types.js";
 
 export function fetchCertificates(
   { cluster, timeoutMs }: Probe,

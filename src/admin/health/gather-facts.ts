@@ -24,6 +24,9 @@ import {
 import { Metrics } from "../members/parse-metrics.js";
 import { fetchBackup } from "./backup-checks.js";
 import { highestCommitIndex, highQuotaUsage, isResponding, knownRevisions } from "./check-support.js";
+import { fetchCertificates, fetchTrust } from "./gather-certificates.js";
+import { reportedRejections } from "./peer-certificate-evidence.js";
+import { findSeparateStores } from "./separate-stores.js";
 import {
   type Facts,
   type Fetched,
@@ -32,10 +35,7 @@ import {
   type MemberFacts,
   type SeparateStores,
   unknown,
-} from "./facts-and-findings.js";
-import { fetchCertificates, fetchTrust } from "./gather-certificates.js";
-import { reportedRejections } from "./peer-certificate-evidence.js";
-import { findSeparateStores } from "./separate-stores.js";
+} from "./types.js";
 
 /** Keys are counted only if there are at least this many leases. */
 const leaseCountThreshold = 1_000;

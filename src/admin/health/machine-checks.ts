@@ -11,7 +11,7 @@ import {
   type MemberFacts,
   type Outcome,
   unknown,
-} from "./facts-and-findings.js";
+} from "./types.js";
 
 const fsyncSecondsMax = 0.1;
 /** A single slow fsync is ignored, since every disk has occasional latency spikes. */

@@ -26,8 +26,8 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 import { getQuorum } from "./quorum-checks.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./types.js";
 
 function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcome {
   return found(

@@ -7,8 +7,8 @@ import { commonName } from "../members/certificates.js";
 import { memberName } from "../members/member-name.js";
 import type { Metrics } from "../members/parse-metrics.js";
 import { type Check, formatUtc, found, isResponding, listed } from "./check-support.js";
-import type { Facts, Fetched, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 import { type Evidence, findEvidence, isWorking, peerPorts, reportedRejections } from "./peer-certificate-evidence.js";
+import type { Facts, Fetched, Finding, MemberFacts, Outcome } from "./types.js";
 
 /** The member at fault, and the evidence against it. All of the evidence has the same reason. */
 interface Fault {

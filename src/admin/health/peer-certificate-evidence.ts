@@ -14,7 +14,7 @@ import { type CertificateFields, DerError, parseCertificateFields } from "../../
 import { allowsPurpose } from "../../certificates/key-usage-check.js";
 import { commonName } from "../members/certificates.js";
 import type { Metrics } from "../members/parse-metrics.js";
-import { type Fetched, knownValue, type MemberFacts } from "./facts-and-findings.js";
+import { type Fetched, knownValue, type MemberFacts } from "./types.js";
 
 /** A problem with the certificate of the member `of`. */
 export interface Evidence {

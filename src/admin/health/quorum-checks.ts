@@ -2,7 +2,7 @@
 import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, findPerMember, found, isBlocked, isResponding, mtuAdvice, noFindings } from "./check-support.js";
-import type { Facts, Outcome } from "./facts-and-findings.js";
+import type { Facts, Outcome } from "./types.js";
 
 export interface Quorum {
   /** "working" if a linearizable read succeeded. Otherwise "no-leader" if enough voters are available, and "lost" if not. */

@@ -4,7 +4,7 @@ import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { withLookupTime } from "../members/host-lookup.js";
 import { responseOrUndefined } from "../members/member-reachability.js";
-import type { SeparateStores } from "./facts-and-findings.js";
+import type { SeparateStores } from "./types.js";
 
 /**
  * Timeout per call. It is short so that this check does not wait long for an endpoint that is down or has no quorum. Other checks report

@@ -27,7 +27,7 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
+import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./types.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {

@@ -2,7 +2,7 @@
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, listed, metricOf, noFindings, skipped } from "./check-support.js";
 import { formatHolder, isSame, listCertificatesInUse, reportedCertificates } from "./client-certificates.js";
-import { type Facts, knownValue, type Outcome } from "./facts-and-findings.js";
+import { type Facts, knownValue, type Outcome } from "./types.js";
 
 const restartAdvice = "Go clients, such as kube-apiserver, read the CA file only once";
 

@@ -14,7 +14,7 @@ import {
   slowApplySeconds,
   stalledSeconds,
 } from "./check-support.js";
-import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./types.js";
 
 function diskStalled({ members }: Facts): Outcome {
   return found(...members.map((member) => stalledDiskFinding(member, memberName(member), isLeader(member))));

@@ -4,7 +4,7 @@
  */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type DiskShortage, describeShortage, findShortage } from "../../base/files/disk-shortage.js";
-import type { Fetched } from "../health/facts-and-findings.js";
+import type { Fetched } from "../health/types.js";
 import { type HttpTarget, readPage } from "./http-pages.js";
 import { Metrics } from "./parse-metrics.js";
 

@@ -1,5 +1,5 @@
 /** Checks whether members have a leader, using their metrics. Logins fail without a quorum, but metrics can be read without a login. */
-import type { Fetched } from "../health/facts-and-findings.js";
+import type { Fetched } from "../health/types.js";
 import { type HttpTarget, readPage } from "./http-pages.js";
 import { tryFetch } from "./member-reachability.js";
 import { Metrics } from "./parse-metrics.js";

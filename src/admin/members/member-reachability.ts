@@ -9,15 +9,8 @@ import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
-import {
-  type Fetched,
-  known,
-  knownValue,
-  type MemberFacts,
-  type Unknown,
-  unknown,
-} from "../health/facts-and-findings.js";
 import { forceNewClusterAdvice } from "../health/quorum-checks.js";
+import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknown } from "../health/types.js";
 import { OperationError } from "../operation-error.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";

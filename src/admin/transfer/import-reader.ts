@@ -6,15 +6,6 @@ import { formatCount } from "../../base/text/format-numbers.js";
 import { utf8Chunks } from "../../base/text/text-encoding.js";
 import { OperationError } from "../operation-error.js";
 import {
-  type Container,
-  etcdKey,
-  fromConsul,
-  ignoredFields,
-  isConsulKey,
-  isEtcdKey,
-  looksEncoded,
-} from "./etcd-and-consul-json.js";
-import {
   type ContentRecord,
   type EndRecord,
   type ExportRecord,
@@ -23,7 +14,9 @@ import {
   parseFields,
   recordFromFields,
 } from "./export-format.js";
+import { type Container, etcdKey, fromConsul, isConsulKey, isEtcdKey, looksEncoded } from "./foreign-json.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
+import { ignoredFields } from "./unknown-fields.js";
 
 /** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB in an export. */
 const lineBytesMaxDefault = 64 * 1024 * 1024;

@@ -6,8 +6,8 @@
 
 import { InputError } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
-import type { Container } from "./etcd-and-consul-json.js";
 import { fieldName } from "./export-format.js";
+import type { Container } from "./foreign-json.js";
 
 /** An object in the document, and the line on which it ends. */
 export interface Item {

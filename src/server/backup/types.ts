@@ -22,7 +22,7 @@ export interface BackupObserver {
 export interface ShipperOptions {
   readonly config: BackupConfig;
   readonly replica: BackupReplica;
-  /** The origin of this member's data (member/origin.ts). */
+  /** The origin of this member's data (peer/origin.ts). */
   readonly origin: string | undefined;
   readonly store: ObjectStore;
   readonly writer: Writer;

@@ -1,6 +1,6 @@
 /** Types of the validated, read-only server config, built from flags, environment variables or a config file. */
 import type { LogLevel } from "../../runtime/logger.js";
-import type { KeyPairFiles, TlsConfig } from "../../serving/tls/config-and-pem-parsing.js";
+import type { KeyPairFiles, TlsConfig } from "../../serving/tls/config.js";
 
 /** One member in `--initial-cluster`. */
 export interface InitialMember {

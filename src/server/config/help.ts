@@ -81,7 +81,7 @@ export const chapters: readonly Chapter[] = [
         "SQLite database of keys, leases, users and members. sqlite3 can read it; see the operations guide.",
       ],
       [
-        "member/origin.json",
+        "peer/origin.json",
         "Identifies the data that the cluster started from. Exists only after a snapshot restore or --force-new-cluster, " +
           "and on a member that joined a running cluster.",
       ],

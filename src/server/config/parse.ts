@@ -2,8 +2,8 @@
 
 import { errorMessage } from "../../base/error-values.js";
 import { closestMatch } from "../../base/text/did-you-mean.js";
-import { TlsRefused } from "../../serving/tls/config-and-pem-parsing.js";
-import { buildConfig, configWarnings } from "./build-and-validate.js";
+import { TlsRefused } from "../../serving/tls/config.js";
+import { buildConfig, configWarnings } from "./build-config.js";
 import type { ConfigWarning, DevConfig, ServerConfig } from "./config.js";
 import { readConfigFile } from "./config-file.js";
 import { devConfig } from "./dev.js";

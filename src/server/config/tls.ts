@@ -1,7 +1,7 @@
 /** Builds and validates the TLS config, and warns about insecure or unused TLS settings. */
 
 import { isSecureUrl } from "../../serving/listen/urls.js";
-import type { NameRule, TlsConfig, TlsProtocol } from "../../serving/tls/config-and-pem-parsing.js";
+import type { NameRule, TlsConfig, TlsProtocol } from "../../serving/tls/config.js";
 import { clientTlsFromFlags, keyPairFiles, tlsIdentity, tlsProtocol } from "../../serving/tls/flags.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
 import type { FlagName, FlagValues } from "./flags.js";

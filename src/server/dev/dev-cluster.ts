@@ -7,7 +7,7 @@ import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { DevConfig } from "../config/config.js";
-import { createLayout, type DevLayout, type DevMember, DevRefused } from "./directories-and-ports.js";
+import { createLayout, type DevLayout, type DevMember, DevRefused } from "./layout.js";
 
 export interface DevOptions {
   readonly config: DevConfig;

@@ -7,7 +7,7 @@ import { type HostPort, LookupFailed, type NameService, systemNameService } from
 import type { Logger } from "../../runtime/logger.js";
 import { parseHost } from "../../serving/listen/urls.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
-import { parseInitialCluster } from "../config/build-and-validate.js";
+import { parseInitialCluster } from "../config/build-config.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { DiscoveryFailed } from "./discovery-failed.js";
 import type { ServiceDependencies } from "./discovery-service.js";

@@ -3,7 +3,7 @@ import { isIP, isIPv6, SocketAddress } from "node:net";
 import { resolve } from "node:path";
 import { isWildcard } from "../../serving/listen/multiplexed-port.js";
 import { isSecureUrl, parseHost } from "../../serving/listen/urls.js";
-import { buildConfig } from "../config/build-and-validate.js";
+import { buildConfig } from "../config/build-config.js";
 import type { ServerConfig } from "../config/config.js";
 import type { FlagName } from "../config/flags.js";
 import type { ManagedValues } from "../config/managed-flags.js";

@@ -6,7 +6,7 @@ import { systemClock } from "../../runtime/clock.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { assertUsable } from "../member/directory-checks.js";
 import { type Member, MemberRemoved, memberDirectory } from "../member/member.js";
-import { isValidOrigin } from "../member/origin.js";
+import { isValidOrigin } from "../peer/origin.js";
 import { prepareWalDirectory } from "../raft-log/wal-directory.js";
 import { type RunningServer, type StartOptions, startServerWith } from "../server.js";
 import type { JoinConfig, ManagedConfig } from "./config.js";

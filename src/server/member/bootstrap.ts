@@ -22,12 +22,12 @@ import type { ServerConfig } from "../config/config.js";
 import { contradictedFlags } from "../config/contradicted-flags.js";
 import { resolveInitialCluster } from "../discovery/initial-members.js";
 import { PeerIsEtcd } from "../peer/client-connection.js";
+import { isValidOrigin } from "../peer/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import type { PeerAddress } from "../replica/types.js";
 import { peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded-runners.js";
-import { isValidOrigin } from "./origin.js";
 
 /** Sends a request to a peer URL whose member id is not known yet. Rejects if there is no response within `timeoutMs`. */
 export type PeerUrlRequester = (
@@ -51,7 +51,7 @@ export interface BootstrapPlan {
   /** The peers that a joining member connects to until it has received the member list. Empty when bootstrapping a new cluster. */
   readonly firstPeers: readonly PeerAddress[];
   /**
-   * The origin of the cluster being joined, if a peer reported one. An origin is an ID for a cluster's data history (member/origin.ts).
+   * The origin of the cluster being joined, if a peer reported one. An origin is an ID for a cluster's data history (peer/origin.ts).
    * `--force-new-cluster` creates a new origin.
    */
   readonly origin?: string | undefined;

@@ -5,6 +5,13 @@
 import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { unlessAborted } from "../../base/async/abort.js";
 import { systemRandom } from "../../runtime/clock.js";
+import {
+  forcedOrigin,
+  isForcedOrigin,
+  type OriginRecord,
+  readOriginRecord,
+  writeOriginRecord,
+} from "../peer/origin.js";
 import type { PeerOptions } from "../peer/types.js";
 import { majority } from "../raft/membership.js";
 import type { Identity } from "../raft-log/types.js";
@@ -13,7 +20,6 @@ import type { Durable } from "../workers/threaded-runners.js";
 import type { BootstrapOptions } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 import { clearLostEntries } from "./lost-entries-record.js";
-import { forcedOrigin, isForcedOrigin, type OriginRecord, readOriginRecord, writeOriginRecord } from "./origin.js";
 
 /** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;

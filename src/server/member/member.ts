@@ -16,8 +16,9 @@ import { otherPeerUrls } from "../config/bootstrap-checks.js";
 import type { ServerConfig } from "../config/config.js";
 import { configuredPeerUrls } from "../config/contradicted-flags.js";
 import { observeReplica } from "../metrics/replica.js";
-import { downgradeMemberFiles } from "../offline/defrag-and-downgrade.js";
+import { downgradeMemberFiles } from "../offline/downgrade.js";
 import { createPeerUrlRequester } from "../peer/client-connection.js";
+import { memberOrigin, writeOriginRecord } from "../peer/origin.js";
 import { startPeers } from "../peer/transport.js";
 import type { PeerNetwork } from "../peer/types.js";
 import type { Bootstrap } from "../raft-log/types.js";
@@ -55,7 +56,6 @@ import {
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { assertNoLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
-import { memberOrigin, writeOriginRecord } from "./origin.js";
 import { peerMovesIn } from "./peer-moves.js";
 import type { Security } from "./tls-setup.js";
 
@@ -99,7 +99,7 @@ export interface Member {
   readonly replica: LocalReplica;
   readonly hub: WatchHub;
   readonly peers: PeerNetwork;
-  /** The origin of the member's data (member/origin.ts). */
+  /** The origin of the member's data (peer/origin.ts). */
   readonly origin: string | undefined;
   readonly clock: Clock;
   /** Resolves when this member has been removed from the cluster. The caller must then close the member. */
@@ -170,7 +170,7 @@ function assertVersion({ state: { reader } }: Durable): void {
 
 /**
  * Updates origin.json for this start, and returns the member's origin. The origin is an ID for the history of the member's data
- * (member/origin.ts).
+ * (peer/origin.ts).
  */
 async function updateOrigin(
   { config }: MemberOptions,
@@ -227,7 +227,10 @@ interface Opened {
   readonly durable: Durable;
   /** The result of {@link memberDirectory}. */
   readonly dir: string;
-  /** The peers that a joining member connects to until it has received the member list. */
+  /**
+   * The peers that a joining member connects to until it has received the member list. Undefined if they must be requested again.
+   * `openMember` does that, so that an abort closes the data files.
+   */
   firstPeers: readonly PeerAddress[] | undefined;
   /** The origin of the cluster, if the member joined it during this start. */
   readonly joinedOrigin?: string | undefined;

@@ -14,7 +14,7 @@ import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory
 import { permissionTypes } from "../state/auth/auth-store.js";
 import { crc32c } from "../state/checks/crc32c.js";
 import { withStateReader } from "../state/file/open-reader.js";
-import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/file/restore-and-import.js";
+import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/file/state-loader.js";
 import type { Lease, StateReader } from "../state/types.js";
 import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";
 import { OfflineRefused, type SnapshotStatus } from "./snapshot-files.js";

@@ -12,7 +12,8 @@ export {
 } from "./backup/destinations.js";
 export type { BackupProgress, BackupRequest, ReachedPoint } from "./backup/types.js";
 export { type Verification, verifyBackup } from "./backup/verify.js";
-export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
+export { defragDirectory } from "./defragment.js";
+export { migrateDirectory } from "./downgrade.js";
 export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";

@@ -40,7 +40,7 @@ export interface MoveStore {
 export interface AddressBookOptions {
   readonly memberId: MemberId;
   readonly instance: string;
-  /** See member/origin.ts. */
+  /** See origin.ts. */
   readonly origin?: string | undefined;
   readonly moves?: MoveStore | undefined;
   /** The peer URLs on the command line. It is not known which member each belongs to. */

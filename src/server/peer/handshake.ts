@@ -2,15 +2,15 @@
  * The peer handshake: the headers that identify the calling member on each call, and the checks that accept or refuse the caller.
  *
  * One of the checks compares origins. An origin is a string that identifies the data from which a member's cluster started, such as a
- * particular snapshot (see member/origin.ts).
+ * particular snapshot (see origin.ts).
  */
 
 import { Code, type WireStatus } from "../../../proto/status.js";
 import { litecdVersion } from "../../base/versions.js";
 import { parseStatus, statusFields } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
-import { isBackupOrigin, isForcedOrigin } from "../member/origin.js";
 import type { MemberId } from "../raft/types.js";
+import { isBackupOrigin, isForcedOrigin } from "./origin.js";
 
 /**
  * Version of the peer protocol. Increment it whenever a release sends something that older releases cannot understand. That release must

@@ -19,7 +19,7 @@
  * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer ends the backoff early. A link counts as
  * connected while both lanes have a stream and traffic arrives in both directions.
  *
- * A caller must have the same cluster id and the same data origin (see member/origin.ts), and must not have been removed. An unknown
+ * A caller must have the same cluster id and the same data origin (see origin.ts), and must not have been removed. An unknown
  * caller is accepted, because it may be a new member whose addition this member has not applied yet. Each caller sends its own peer URLs,
  * so that this member can connect back to an unknown caller, or to a member that has moved (see address-book.ts).
  */

@@ -55,7 +55,7 @@ export interface PeerOptions {
   readonly electionMs: number;
   /** Whether `id` was removed from the cluster, according to the local state. */
   readonly isRemoved: (id: MemberId) => boolean;
-  /** The origin of this member's data (member/origin.ts). Callers with a different origin are refused. */
+  /** The origin of this member's data (origin.ts). Callers with a different origin are refused. */
   readonly origin?: string | undefined;
   /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, even if the local state still lists them. */
   readonly forgotten?: ReadonlySet<MemberId>;

@@ -37,8 +37,9 @@ import { campaign, checkQuorum, forgetLeader, onElectionTimeout } from "./electi
 import type { IndexRange } from "./in-memory-log.js";
 import { checkPeers, checkRestored, EventTrace, StepCheck } from "./invariants.js";
 import { flushRemoval, flushTransfer, mostCaughtUp, onTransfer, tickTransfer } from "./leadership-transfer.js";
-import { isChangePending, onMessage, onPropose, onProposeChange } from "./messages-and-proposals.js";
+import { onMessage } from "./messages.js";
 import type { ProgressState } from "./progress.js";
+import { isChangePending, onPropose, onProposeChange } from "./proposals.js";
 import { flushReads, onRead, sendHeartbeats, tickReads } from "./read-index.js";
 import {
   advanceCommit,

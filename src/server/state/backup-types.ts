@@ -14,7 +14,7 @@ export interface CommittedState {
 /** The timeline to which continuous backup writes. */
 export interface BackupTimeline {
   readonly id: string;
-  /** The origin of the member that started the timeline (member/origin.ts), or the empty string if that was unknown. */
+  /** The origin of the member that started the timeline (peer/origin.ts), or the empty string if that was unknown. */
   readonly origin: string;
   /** The store in which a leader last encrypted. It is set before the first upload, so every later leader knows of uploads in flight. */
   readonly encryptedUrl?: string | undefined;

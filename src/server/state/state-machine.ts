@@ -59,7 +59,7 @@ import {
   put,
   RevisionWriter,
   reusesExisting,
-} from "./kv/put-and-delete.js";
+} from "./kv/operations.js";
 import { type Responder, ResponseBudget } from "./kv/response-budget.js";
 import { revisionChangesMax } from "./kv/revision-table.js";
 import { txn } from "./kv/txn.js";

@@ -12,7 +12,8 @@ import type { SecuredConnection } from "../listen/multiplexed-port.js";
 import { AddressCheck, type NameService } from "./address-check.js";
 import { checkNameRule, getCommonName, walkChain } from "./certificate-names.js";
 import type { Credentials, LoadedCredentials } from "./certificate-reload.js";
-import { errorReason, type NameRule } from "./config-and-pem-parsing.js";
+import type { NameRule } from "./config.js";
+import { errorReason } from "./pem-files.js";
 import type { RevocationList } from "./revocation.js";
 
 /** Timeout for the handshake and the verification of the client, counted from the first byte. etcd uses the same limit. */

@@ -3,7 +3,7 @@ import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { nodeTls } from "../../base/lazy-builtins.js";
-import type { NameRule } from "./config-and-pem-parsing.js";
+import type { NameRule } from "./config.js";
 
 /** Returns the Common Name, or undefined if there is none. If there are several Common Names, returns the last, as Go does. */
 export function getCommonName(certificate: X509Certificate): string | undefined {

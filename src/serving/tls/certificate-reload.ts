@@ -9,6 +9,7 @@ import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { decodeText } from "../../base/text/text-encoding.js";
 import type { Logger } from "../../runtime/logger.js";
+import { type TlsProtocol, TlsRefused } from "./config.js";
 import {
   checkPair,
   errorReason,
@@ -16,9 +17,7 @@ import {
   type NamedKeyPair,
   parseCertificates,
   readNamed,
-  type TlsProtocol,
-  TlsRefused,
-} from "./config-and-pem-parsing.js";
+} from "./pem-files.js";
 
 export interface CredentialSources {
   readonly pair: NamedKeyPair | undefined;

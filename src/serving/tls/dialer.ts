@@ -8,7 +8,7 @@ import { connect, type TLSSocket } from "node:tls";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import { checkNameRule, walkChain } from "./certificate-names.js";
 import type { Credentials } from "./certificate-reload.js";
-import type { NameRule } from "./config-and-pem-parsing.js";
+import type { NameRule } from "./config.js";
 import type { RevocationList } from "./revocation.js";
 
 export interface DialerOptions {

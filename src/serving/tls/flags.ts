@@ -1,12 +1,6 @@
 /** Converts the TLS flags that the server and the gRPC proxy share to TLS settings. All functions throw TlsRefused. */
 import { getCiphers } from "node:tls";
-import {
-  type KeyPairFiles,
-  type TlsConfig,
-  type TlsIdentity,
-  type TlsProtocol,
-  TlsRefused,
-} from "./config-and-pem-parsing.js";
+import { type KeyPairFiles, type TlsConfig, type TlsIdentity, type TlsProtocol, TlsRefused } from "./config.js";
 
 interface TlsFlags {
   readonly "auto-tls": boolean;

@@ -14,7 +14,8 @@ import {
   tags,
 } from "../../certificates/der-parser.js";
 import type { Logger } from "../../runtime/logger.js";
-import { type NamedFile, readNamed, TlsRefused } from "./config-and-pem-parsing.js";
+import { TlsRefused } from "./config.js";
+import { type NamedFile, readNamed } from "./pem-files.js";
 
 export class RevocationList {
   private readonly file: NamedFile;

@@ -9,7 +9,8 @@ import { makeDirectories } from "../../base/files/directories.js";
 import { syncFolder } from "../../base/files/disk-sync.js";
 import { certificateLibrary } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
-import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
+import { type KeyPairFiles, TlsRefused } from "./config.js";
+import { errorReason } from "./pem-files.js";
 
 export interface SelfSignedOptions {
   /** Directory for the files. Created if it does not exist. */

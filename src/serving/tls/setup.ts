@@ -8,16 +8,9 @@ import { parseHost } from "../listen/urls.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "./acceptor.js";
 import { systemNames } from "./address-check.js";
 import { Credentials } from "./certificate-reload.js";
-import {
-  type KeyPairFiles,
-  namedCa,
-  namedCrl,
-  namedPair,
-  type TlsConfig,
-  type TlsIdentity,
-  type TlsProtocol,
-} from "./config-and-pem-parsing.js";
+import type { KeyPairFiles, TlsConfig, TlsIdentity, TlsProtocol } from "./config.js";
 import { TlsDialer } from "./dialer.js";
+import { namedCa, namedCrl, namedPair } from "./pem-files.js";
 import { RevocationList } from "./revocation.js";
 import { selfSignedPair } from "./self-signed.js";
 

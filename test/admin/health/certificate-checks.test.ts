@@ -2,8 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
-import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { rejectionsAtEndpoint } from "../../../src/admin/health/peer-certificate-check.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/types.js";
 import { toCertificate } from "../../../src/admin/members/certificates.js";
 import { parseServerHello } from "../../../src/admin/members/peer-port-probe.js";
 import {

@@ -2,7 +2,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
-import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/types.js";
 import { silentMessage } from "../../../src/admin/members/endpoint-probe.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
 import {

@@ -2,13 +2,7 @@
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
-import {
-  type Facts,
-  known,
-  type MemberFacts,
-  type Unknown,
-  unknown,
-} from "../../../src/admin/health/facts-and-findings.js";
+import { type Facts, known, type MemberFacts, type Unknown, unknown } from "../../../src/admin/health/types.js";
 import { Metrics } from "../../../src/admin/members/parse-metrics.js";
 
 export const nowMs = Date.parse("2026-06-01T12:00:00Z");

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { listStartMarkers } from "../../../src/backup/format/catalog.js";
 import { agentTimeline } from "../../../src/backup/format/names.js";
 import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
-import { readOriginRecord } from "../../../src/server/member/origin.js";
+import { readOriginRecord } from "../../../src/server/peer/origin.js";
 import { BackupFixture, writeChain } from "../../server/offline/backup/backup-fixture.js";
 import { BackupWriter, startMs } from "../../support/backup/backup-writer.js";
 import { ManagedCluster } from "../../support/managed.js";

@@ -1,6 +1,6 @@
 /** Parsing of --auth-token. */
 import { expect, it } from "vitest";
-import { parseAuthToken } from "../../../src/server/config/build-and-validate.js";
+import { parseAuthToken } from "../../../src/server/config/build-config.js";
 
 it("parses simple, and jwt with options", () => {
   expect(parseAuthToken("simple")).toEqual({ kind: "simple" });

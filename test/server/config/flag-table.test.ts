@@ -6,7 +6,7 @@ import { describe, expect, it } from "vitest";
 import type { BackupConfig, DiscoveryService, ServerConfig } from "../../../src/server/config/config.js";
 import type { FlagName } from "../../../src/server/config/flags.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
-import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import type { TlsConfig } from "../../../src/serving/tls/config.js";
 import { configOf } from "./parse.js";
 
 /** A command line that uses the flag, and the config fields that it changes. */

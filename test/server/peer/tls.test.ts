@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { requestAtUrl } from "../../../src/server/peer/client-connection.js";
-import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import type { TlsConfig } from "../../../src/serving/tls/config.js";
 import { openTls } from "../../../src/serving/tls/setup.js";
 import { ManualClock } from "../../serving/grpc/harness.js";
 import { identityFromFiles, mutualTls, openTestTls, plainTls } from "../../serving/tls/tls-fixtures.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { checkStateFile } from "../../../src/server/state/file/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/file/open-reader.js";
-import { restoreState } from "../../../src/server/state/file/restore-and-import.js";
+import { restoreState } from "../../../src/server/state/file/restore.js";
 import {
   addNewTables,
   defaultLimits,

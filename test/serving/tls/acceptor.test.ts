@@ -7,7 +7,7 @@ import { type ConnectionOptions, connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import type { SecuredConnection } from "../../../src/serving/listen/multiplexed-port.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../../../src/serving/tls/acceptor.js";
-import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import type { TlsConfig } from "../../../src/serving/tls/config.js";
 import { TestCa } from "../../support/certificates.js";
 import { hourMs, useStallFreeClock } from "../../support/timing.js";
 import { identityFromFiles, logTo, mutualTls, openTestTls, plainTls } from "./tls-fixtures.js";

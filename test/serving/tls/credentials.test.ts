@@ -3,7 +3,7 @@ import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { chmodSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Credentials, type LoadedCredentials } from "../../../src/serving/tls/certificate-reload.js";
-import { type NamedFile, namedPair } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import { type NamedFile, namedPair } from "../../../src/serving/tls/pem-files.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
 import { logTo, plainTls } from "./tls-fixtures.js";
 

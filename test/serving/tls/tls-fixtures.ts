@@ -1,6 +1,6 @@
 /** Certificates and TLS settings for tests that do not start a whole server. */
 import { createLogger, type Logger } from "../../../src/runtime/logger.js";
-import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import type { TlsConfig } from "../../../src/serving/tls/config.js";
 import { openTls } from "../../../src/serving/tls/setup.js";
 import type { CertificateOptions, IssuedCertificate, TestCa } from "../../support/certificates.js";
 

@@ -8,8 +8,8 @@ import {
   percent,
 } from "../../../admin/health/check-support.js";
 import { diagnose } from "../../../admin/health/diagnosis.js";
-import { knownValue, type MemberFacts } from "../../../admin/health/facts-and-findings.js";
 import { forceNewClusterAdvice, getQuorum, type Quorum } from "../../../admin/health/quorum-checks.js";
+import { knownValue, type MemberFacts } from "../../../admin/health/types.js";
 import { isLeader, slowRequests } from "../../../admin/health/write-checks.js";
 import { isPaused } from "../../../admin/members/disk-shortage.js";
 import type { Measurement } from "../../../admin/members/load-sampler.js";

@@ -3,7 +3,7 @@ import type { TrustStatusResponse } from "../../../../proto/gen/litecd/trust.js"
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { trustService } from "../../../admin/credentials/trust-calls.js";
 import { listCertificatesInUse } from "../../../admin/health/client-certificates.js";
-import { knownValue } from "../../../admin/health/facts-and-findings.js";
+import { knownValue } from "../../../admin/health/types.js";
 import type { MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { tryFetch } from "../../../admin/members/member-reachability.js";

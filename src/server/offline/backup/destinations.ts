@@ -13,7 +13,7 @@ import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { hasWal } from "../../sqlite/read-offline.js";
 import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
 import { openStateReader } from "../../state/file/open-reader.js";
-import { RevisionLimit, raiseRevision } from "../../state/file/restore-and-import.js";
+import { RevisionLimit, raiseRevision } from "../../state/file/restore.js";
 import type { StateReader } from "../../state/types.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";

@@ -8,7 +8,7 @@ import { CachedAuth } from "../auth/auth-store.js";
 import { Counters, type CounterValues } from "../counters.js";
 import type { RecentMemory } from "../index/memory.js";
 import type { PendingCounters } from "../index/pending-rows.js";
-import type { PreviousReader } from "../kv/put-and-delete.js";
+import type { PreviousReader } from "../kv/operations.js";
 import { previousReader } from "../kv/watch-history.js";
 import { LocalReader } from "../reader.js";
 import type { Alarm, RangeOnWorker, ReadOnWorker, StateReader, StateSize } from "../types.js";

@@ -32,7 +32,7 @@ import {
   type Operations,
   put,
   reusesExisting,
-} from "./put-and-delete.js";
+} from "./operations.js";
 import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
 import type { ResponseBudget } from "./response-budget.js";

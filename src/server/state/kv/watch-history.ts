@@ -3,7 +3,7 @@ import { status, WireError } from "../../../../proto/status.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "../types.js";
 import { decodePair } from "./key-value-codec.js";
-import { type PreviousReader, StoredChange } from "./put-and-delete.js";
+import { type PreviousReader, StoredChange } from "./operations.js";
 import type { ReadableRevisions } from "./range.js";
 import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
 

@@ -5,8 +5,9 @@ import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { SelfCheck } from "../../../../src/server/state/checks/self-check.js";
 import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
-import { restoreState, StateLoader } from "../../../../src/server/state/file/restore-and-import.js";
+import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { StateStore } from "../../../../src/server/state/file/state-file-connection.js";
+import { StateLoader } from "../../../../src/server/state/file/state-loader.js";
 import { bytes, StateFixture } from "../state-fixture.js";
 
 let fixture: StateFixture;

@@ -9,7 +9,7 @@ import { Database } from "../../../../src/server/sqlite/database.js";
 import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import { openStateReader } from "../../../../src/server/state/file/open-reader.js";
 import type { StateOptions } from "../../../../src/server/state/file/open-state.js";
-import { restoreState } from "../../../../src/server/state/file/restore-and-import.js";
+import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { privateRecentMemory } from "../../../../src/server/state/index/memory.js";
 import { SkipList } from "../../../../src/server/state/index/skip-list.js";
 import { RevisionTable } from "../../../../src/server/state/kv/revision-table.js";

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { rowChecksum } from "../../../../src/server/sqlite/checksum.js";
 import type { Caller } from "../../../../src/server/state/auth/auth-types.js";
 import { encodeCommand, encodeTimeMark } from "../../../../src/server/state/command-codec.js";
-import { restoreState } from "../../../../src/server/state/file/restore-and-import.js";
+import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { packSpan } from "../../../../src/server/state/time/timestamp-milliseconds.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
 import { AuthFixture } from "../auth/auth-fixture.js";

@@ -1,7 +1,7 @@
-/** Recognizes keys in the JSON output of etcd and Consul, and handles fields that `import` does not support. */
+/** Recognizes keys in the JSON output of etcd and Consul. */
 import { isUtf8 } from "node:buffer";
 import { InputError } from "../../base/go/go-formats.js";
-import { type ExportRecord, fieldName, isBase64, type JsonFields, type KeyRecord } from "./export-format.js";
+import { isBase64, type JsonFields, type KeyRecord } from "./export-format.js";
 
 /** Where an object was found: on its own line, in a top-level array, or in `kvs` of an etcd response. */
 export type Container = "line" | "array" | "kvs";
@@ -67,7 +67,7 @@ export function isConsulKey(members: JsonFields, container: Container): boolean 
   );
 }
 
-const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
+export const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
 
 /** Converts an entry of `consul kv export` (text key, base64 value) to the fields of an export line. */
 export function fromConsul({ flags, value, namespace, partition, ...others }: JsonFields): JsonFields {
@@ -84,48 +84,6 @@ export function fromConsul({ flags, value, namespace, partition, ...others }: Js
   return { ...others, value_base64: value };
 }
 
-const fields = (names: string): ReadonlySet<string> => new Set(names.split(" "));
-const knownFields: Readonly<Record<ExportRecord["kind"], ReadonlySet<string>>> = {
-  header: fields("format format_version cluster_id revision prefix prefix_base64 time"),
-  key: fields(
-    "key key_base64 value value_base64 lease create_revision mod_revision createRevision modRevision version mod_time mod_user",
-  ),
-  lease: fields("lease_id granted_ttl remaining_ttl"),
-  role: fields("role permissions"),
-  user: fields("user roles"),
-  end: fields("end keys leases sha256"),
-};
-
-/**
- * Words that mark an unknown field as unsafe to ignore. They suggest expiry, encoding, namespacing, or a record that is not a plain key and
- * value.
- */
-const meaningfulWords = [
-  "ttls?|expir(?:e[sd]?|y|ing|ations?)|lease[sd]?|sessions?",
-  "encod(?:e[dr]?|ings?)|base64|b64|compress(?:ed|ion)?|encrypt(?:ed|ion)?",
-  "namespace[sd]?|partition(?:s|ed)?|prefix(?:e[sd])?",
-  "delet(?:e[sd]?|ion)|tombstone[sd]?|passwords?|truncat(?:ed?|ion)",
-].join("|");
-/** Matches one of `meaningfulWords`, including common lower-case compounds such as `isdeleted` or `leaseid`. */
-const meaningfulWord = new RegExp(
-  `^(?:is|key|value)?(?:${meaningfulWords})(?:id|at|in|ms|secs?|seconds|time|\\d+)?$`,
-  "i",
-);
-/** Field names that are unsafe to ignore. Unlike `meaningfulWords`, these words must match the entire field name. */
-const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
-/** Word boundaries in snake_case, kebab-case, camelCase and names like TTLSeconds. */
-const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
-
-const plainKind = /^(?:(?:type|encoding)=(?:string|text|utf-?8)|(?:type|op|action)=put)$/i;
-
-function isMeaningful(name: string, value: unknown): boolean {
-  // Fields such as "ttl": 0, "deleted": false and "type": "string" are safe to ignore, because they describe what an import does anyway.
-  const isPlain = typeof value === "string" && plainKind.test(`${name}=${value}`);
-  const isDefault = isPlain || isZero(value) || value === false || value === null || value === "";
-  if (isDefault && !/^(?:keys?|values?)$/i.test(name)) return false;
-  return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
-}
-
 /**
  * Whether the text looks like a base64 value from etcd's or Consul's JSON. It must be valid base64, and must either end in padding or
  * decode to printable text.
@@ -135,14 +93,4 @@ export function looksEncoded(text: unknown): boolean {
   if (text.endsWith("=")) return true;
   const decoded = Buffer.from(text, "base64");
   return isUtf8(decoded) && !/[^\P{Cc}\t\n\r]/u.test(decoded.toString());
-}
-
-/** Returns the fields that the import drops. Throws InputError if dropping a field would change the meaning of the data. */
-export function ignoredFields(members: JsonFields, kind: ExportRecord["kind"]): readonly string[] {
-  const unknown = Object.keys(members).filter((name) => !knownFields[kind].has(name));
-  const refused = unknown.find((name) => isMeaningful(name, members[name]));
-  if (refused === undefined) return unknown;
-  throw new InputError(
-    `has the field ${fieldName(refused)}, which cannot be imported or safely ignored: convert or remove the field`,
-  );
 }

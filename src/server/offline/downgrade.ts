@@ -1,5 +1,4 @@
-/** Maintenance of a stopped member's data: schema downgrade for an older litecd, and defragmentation. */
-import { setTimeout as pause } from "node:timers/promises";
+/** Downgrades the schemas of a stopped member's files, so that an older litecd can open them. */
 import {
   compareVersions,
   memberVersion,
@@ -10,12 +9,9 @@ import {
 } from "../../base/versions.js";
 import { openLogDatabase, openLogStore } from "../raft-log/log-store.js";
 import type { LogStore } from "../raft-log/types.js";
-import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
-import { StorageRefused } from "../sqlite/storage-errors.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
 import { dropNewerCommands } from "../state/file/offline-raft-log-rewrite.js";
-import { defragState, openState, stateBootstrapFromLog } from "../state/file/open-state.js";
 import { mergeStateFile } from "../state/file/state-file-connection.js";
 import { stateSchema } from "../state/schema.js";
 import { currentStateFile } from "./directory-lock.js";
@@ -86,44 +82,4 @@ function assertClusterNotNewer(stateFile: string, target: string, release: strin
     "unsupported",
     `${problem}: enable a downgrade first (litectl downgrade enable), and let the cluster run until its version has dropped`,
   );
-}
-
-const retryMs = 100;
-
-/**
- * Defragments a stopped member's state in the same way as a running member does. The state is copied to a new file without free pages, and
- * raft.db then records the new file as the current state file. If another process has locked the directory, waits up to `waitMs`.
- *
- * Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed. After a rejection, either nothing has changed or
- * the error message says how to repair the directory.
- */
-export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
-  const dir = memberDirectory(dataDir);
-  const log = await openWhenUnlocked(() => openLogStore({ dir }), waitMs);
-  try {
-    const { stateFile, identity } = log.initial;
-    removeStrayStateFiles(dir, stateFile);
-    const bootstrap = stateBootstrapFromLog(log.initial);
-    const state = openState({ dir, file: stateFile, clusterId: identity.clusterId, bootstrap });
-    try {
-      defragState(state, log, dir);
-    } finally {
-      state.close();
-    }
-  } finally {
-    log.close();
-  }
-}
-
-async function openWhenUnlocked(open: () => LogStore, waitMs: number): Promise<LogStore> {
-  const endMs = performance.now() + waitMs;
-  for (;;) {
-    try {
-      return open();
-    } catch (error) {
-      const isBusy = error instanceof StorageRefused && error.reason === "inUse";
-      if (!isBusy || performance.now() >= endMs) throw error;
-    }
-    await pause(Math.min(retryMs, Math.max(1, endMs - performance.now())));
-  }
 }

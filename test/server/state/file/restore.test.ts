@@ -1,8 +1,8 @@
 /** Tests of restoring a snapshot's state into a new cluster. */
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { DowngradeRequest_DowngradeAction as Action } from "../../../../proto/gen/etcd/rpc.js";
-import { restoredOrigin } from "../../../../src/server/member/origin.js";
-import { restoreState } from "../../../../src/server/state/file/restore-and-import.js";
+import { restoredOrigin } from "../../../../src/server/peer/origin.js";
+import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { clusterId, StateFixture } from "../state-fixture.js";
 
 let fixture: StateFixture;

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { readOriginRecord, writeOriginRecord } from "../../../src/server/member/origin.js";
+import { readOriginRecord, writeOriginRecord } from "../../../src/server/peer/origin.js";
 
 let dir: string;
 beforeEach(() => {

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import type { DevConfig } from "../../../src/server/config/config.js";
-import { createLayout } from "../../../src/server/dev/directories-and-ports.js";
+import { createLayout } from "../../../src/server/dev/layout.js";
 
 let directory: string;
 
