@@ -36,7 +36,7 @@ export async function writeAtomically<T>(
     await rename(tempPath, privatePath);
     isOwn = false;
     await publish(privatePath, { tempPath, destination, size });
-    await syncFolder(parentDirectory(destination));
+    await syncFolder(parentDirectory(destination), "if permitted");
     return result;
   } catch (error) {
     // A failure of the cleanup must not hide the first error.

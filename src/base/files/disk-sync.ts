@@ -39,19 +39,20 @@ export async function syncHandle(file: FileHandle): Promise<void> {
   flushDriveCache(file.fd);
 }
 
-/** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
-export async function syncFolder(name: string | Buffer): Promise<void> {
+/**
+ * Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories, and on file systems that cannot sync them
+ * (SMB, some FUSE). "if permitted" also skips a directory that is writable but not readable.
+ */
+export async function syncFolder(name: string | Buffer, mode?: "if permitted"): Promise<void> {
   if (process.platform === "win32") return;
   try {
     await using folder = await open(name, "r");
     await syncHandle(folder);
   } catch (error) {
-    if (!ignoredSyncErrors.includes(errorCode(error))) throw error;
+    const ignored = ["EINVAL", "ENOTSUP", "ENOSYS", "EISDIR", ...(mode === undefined ? [] : ["EACCES", "EPERM"])];
+    if (!ignored.includes(errorCode(error))) throw error;
   }
 }
-
-/** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories (SMB, some FUSE). */
-const ignoredSyncErrors: readonly string[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "ENOSYS", "EISDIR"];
 
 /** The part of `bun:ffi` that is used here. */
 interface Ffi {

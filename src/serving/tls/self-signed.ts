@@ -34,7 +34,7 @@ export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPai
   const files = { certFile: join(directory, "cert.pem"), keyFile: join(directory, "key.pem") };
   if (isUsable(files)) return files;
   try {
-    for (const created of makeDirectories(directory, 0o700)) await syncFolder(dirname(created));
+    for (const created of makeDirectories(directory, 0o700)) await syncFolder(dirname(created), "if permitted");
     const { cert, key } = await makePair(options);
     // The certificate is written last, so that a crash cannot leave an old certificate beside a new key.
     rmSync(files.certFile, { force: true });

@@ -61,17 +61,20 @@ describe("snapshot agent --once", () => {
     await run("snapshot", "restore", path, "--data-dir", source.path("from-agent"));
   });
 
-  it("removes old snapshots on a file system that cannot sync directories", async () => {
-    const directory = await directoryWithSnapshots("smb", ["01"]);
+  it.each([
+    { code: "EINVAL", result: "removes", succeeds: true, files: 1 },
+    { code: "EPERM", result: "keeps", succeeds: false, files: 2 },
+  ])("$result old snapshots if syncing the directory fails with $code", async ({ code, succeeds, files }) => {
+    const directory = await directoryWithSnapshots(code, ["01"]);
     await using handle = await openFile(directory);
     const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, "sync").mockImplementation(async function (
       this: FileHandle,
     ) {
-      if ((await this.stat()).isDirectory()) throw Object.assign(new Error("EINVAL"), { code: "EINVAL" });
+      if ((await this.stat()).isDirectory()) throw Object.assign(new Error(code), { code });
     });
     onTestFinished(() => sync.mockRestore());
     const { exitCode } = await once(directory, "--keep=1", ...at(source.member.endpoint));
-    expect([exitCode, (await visibleFiles(directory)).length]).toEqual([0, 1]);
+    expect([exitCode === 0, (await visibleFiles(directory)).length]).toEqual([succeeds, files]);
     expect(sync.mock.settledResults.map(({ type }) => type)).toContain("rejected");
   });
 
