@@ -64,6 +64,8 @@ export class Settings {
   readonly source: "flags" | "file";
   private readonly given = new Map<FlagName, unknown>();
   private readonly spellings = new Map<FlagName, string>();
+  /** The gates that were set by their own flags. They override `--feature-gates`, whatever the order. */
+  private readonly gates = new Map<string, boolean>();
   private readonly words: CommandArgument[] = [];
 
   constructor(source: "flags" | "file" = "flags") {
@@ -72,13 +74,13 @@ export class Settings {
 
   /** Sets a flag from a string. Throws {@link BadValue}, or {@link ConfigError} if the flag is set under two spellings. */
   setText(target: Target, text: string): void {
-    if (target.kind === "gate") this.addGates(target, new Map([[target.gate, gateSwitch.parse(text)]]));
+    if (target.kind === "gate") this.setGate(target, gateSwitch.parse(text));
     else this.set(target, flags[target.flag].parse(text));
   }
 
   /** Sets a flag from a config file value. Throws the same errors as {@link setText}. */
   setFileValue(target: Target, value: unknown): void {
-    if (target.kind === "gate") this.addGates(target, new Map([[target.gate, parseFileValue(gateSwitch, value)]]));
+    if (target.kind === "gate") this.setGate(target, parseFileValue(gateSwitch, value));
     else this.set(target, parseFileValue<unknown>(flags[target.flag], value));
   }
 
@@ -102,22 +104,21 @@ export class Settings {
   }
 
   values(): FlagValues {
-    return withDefaults(flags, this.given);
+    const values = withDefaults(flags, this.given);
+    return { ...values, "feature-gates": new Map([...values["feature-gates"], ...this.gates]) };
   }
 
   private set(target: Target & { kind: "flag" }, value: unknown): void {
     const before = this.spellings.get(target.flag);
-    if (before !== undefined && before !== target.spelling) {
-      if (target.flag === "feature-gates") return this.addGates(target, value as FlagValues["feature-gates"]);
+    if (before !== undefined && before !== target.spelling && target.flag !== "feature-gates") {
       throw new ConfigError(`--${before} and --${target.spelling} are the same flag; set only one of them`);
     }
     this.given.set(target.flag, value);
     this.spellings.set(target.flag, target.spelling);
   }
 
-  private addGates(target: Target, added: FlagValues["feature-gates"]): void {
-    const gates = this.given.get("feature-gates") as FlagValues["feature-gates"] | undefined;
-    this.given.set("feature-gates", new Map([...(gates ?? []), ...added]));
+  private setGate(target: Target & { kind: "gate" }, on: boolean): void {
+    this.gates.set(target.gate, on);
     this.spellings.set("feature-gates", target.spelling);
   }
 }

@@ -112,6 +112,14 @@ describe("a command line", () => {
     ]);
   });
 
+  it.each([
+    "--experimental-initial-corrupt-check --feature-gates=AllAlpha=false",
+    "--feature-gates=AllAlpha=false --experimental-initial-corrupt-check",
+    "--experimental-initial-corrupt-check --feature-gates=LeaseCheckpoint=true --feature-gates=CompactHashCheck=true",
+  ])("keeps the gate that its own flag enables in %s", (line) => {
+    expect(configOf(line).features).toContainEqual({ name: "InitialCorruptCheck", stage: "ALPHA", enabled: true });
+  });
+
   it("accepts a boolean flag that became a feature gate, also together with --feature-gates", () => {
     const line = "--feature-gates=LeaseCheckpointPersist=true --experimental-enable-lease-checkpoint=true";
     expect(parse(line).kind).toBe("config");
