@@ -37,6 +37,16 @@ onTargets("a watch", (target) => {
     expect(watch.state).toBe("live");
   });
 
+  it("fails alone if its key exceeds requestBytesMax", async () => {
+    await using limited = createClient({ endpoints: server.endpoint, requestBytesMax: 1024 });
+    await using small = limited.watch("w/two");
+    const from = await small.started;
+    await expect(limited.watch("k".repeat(2000), { from }).started).rejects.toMatchObject({ code: "RequestTooLarge" });
+    await direct.put("w/two", "1");
+    expect((await take(small.events(), 1)).map(eventKey)).toEqual(["w/two"]);
+    await expect(limited.watch("w/three", { from }).started).resolves.toBe(from);
+  });
+
   it("delivers every event to each of several watches on the same key or prefix", async () => {
     const single = ["a", "b", "c"].flatMap((key) => [client.watch(`m/${key}`), client.watch(`m/${key}`)]);
     const prefixed = [client.watch({ prefix: "m/" }), client.watch({ from: "m/b" })];

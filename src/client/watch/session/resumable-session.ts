@@ -247,6 +247,7 @@ export class WatchSession implements Watcher {
 
   private async start(): Promise<void> {
     try {
+      assertFits(this.create, this.calls.context.settings.requestBytesMax);
       this.position = await this.initialPosition();
       if (this.state !== "closed") this.joinStream();
     } catch (error) {
@@ -346,6 +347,20 @@ export class WatchSession implements Watcher {
 }
 
 const noopResolvers = { resolve: (): void => {}, reject: (): void => {} };
+
+/** Upper bound for the encoded fields of a create request other than its keys. */
+const createOverheadBytes = 48;
+
+/** A request that the transport refuses to send would end the stream, and with it the other watches. */
+function assertFits({ key, rangeEnd }: rpc.WatchCreateRequest, bytesMax: number): void {
+  const bytes = key.length + rangeEnd.length + createOverheadBytes;
+  if (bytes <= bytesMax) return;
+  throw new EtcdError(`watch: the request needs ${bytes} bytes, but the client option requestBytesMax is ${bytesMax}`, {
+    code: "RequestTooLarge",
+    grpcStatus: Code.RESOURCE_EXHAUSTED,
+    outcome: "not-applied",
+  });
+}
 
 /** A failed attempt to reach a server. */
 interface Failure {
