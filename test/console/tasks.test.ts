@@ -178,6 +178,9 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     // A poll must not remove the cards while it waits for its response.
     for (let poll = 0; poll < 2; poll++) await page.waitForResponse("**/cluster");
     expect(await backupTitle?.isVisible()).toBe(true);
+    await page.route("**/cluster", (route) => route.fulfill({ status: 500 }));
+    await backupTitle?.waitForElementState("hidden");
+    await page.unroute("**/cluster");
     await third?.stop();
     const banner = page.getByRole("banner");
     await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();

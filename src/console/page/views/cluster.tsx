@@ -42,7 +42,8 @@ function useCluster(): ClusterResponse & { readonly problem: string } {
     );
     accumulated.current = { ...response, moments, beat, since: accumulated.current.since };
   }
-  return { ...accumulated.current, problem };
+  // After a failed poll, "healthy" would be a guess.
+  return { ...accumulated.current, ...(problem !== "" && { backup: undefined }), problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
