@@ -7,6 +7,11 @@ import {
   type Span,
   StatusCode,
 } from "../../proto/gen/otlp/trace.js";
+import { systemRandom } from "../../src/runtime/clock.js";
+import { silentLogger } from "../../src/runtime/logger.js";
+import type { Services } from "../../src/server/api/types.js";
+import { Tracing } from "../../src/server/tracing/tracing.js";
+import { ManualClock } from "../serving/grpc/harness.js";
 import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
 
@@ -62,11 +67,12 @@ class Collector {
 }
 
 const collector = new Collector();
+let address: string;
 let member: Member;
 let client: RawClient;
 
 beforeAll(async () => {
-  const address = await collector.start();
+  address = await collector.start();
   member = await Member.create(litecd, [
     "--unsafe-no-fsync",
     "--enable-distributed-tracing",
@@ -129,4 +135,17 @@ describe("a traced call", () => {
     await expect.poll(() => collector.of(traceId(5)).length).toBe(3);
     expect(collector.spans.length).toBe(before + 3);
   });
+});
+
+it("exports a batch whose timer fires just before the shutdown", async () => {
+  // gRPC compares the deadline of an export with the real time.
+  const clock = Object.assign(new ManualClock(), { wallMs: Date.now });
+  const config = { address, serviceName: "store", instanceId: "m1", samplingPerMillion: 0 };
+  const tracing = new Tracing({ config, clock, random: systemRandom, logger: silentLogger });
+  const { kv } = tracing.services({ kv: { put: async () => ({}) } } as unknown as Services);
+  const metadata = new Map([["traceparent", [withTraceparent(6).metadata.traceparent]]]);
+  await kv.put({} as never, { metadata } as never);
+  clock.advance(60_000);
+  await tracing.close();
+  expect(collector.of(traceId(6))).toHaveLength(1);
 });

@@ -66,6 +66,7 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
   private async show(session: Session, diagnosis: Diagnosis): Promise<void> {
     await (session.isHumanReadable ? writeStyled(styledText(diagnosis)) : session.print(toReport(diagnosis)));
     const exitCode = diagnosisExitCode(diagnosis);
+    // Exit code 1 cannot be thrown, because the base command would change it to 2.
     if (exitCode === 2) throw quietFailure(exitCode);
     this.isResultNegative = exitCode === 1;
   }

@@ -382,6 +382,7 @@ function trustStoreLabel(tls: TlsOptions): string {
 function explainAlert(alert: string, { tls, host, clientCert: certificate }: Handshake): string | undefined {
   const clientCert = describeClientCert(tls, certificate);
   const certificateRequired = "the server requires a client certificate: set tls.cert and tls.key";
+  // Without a client certificate, the server cannot have rejected one.
   const rejected = (why: string): string => (tls.cert === undefined ? certificateRequired : why);
   switch (alert) {
     case "CERTIFICATE_REQUIRED":

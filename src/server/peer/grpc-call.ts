@@ -6,7 +6,7 @@ import { type Codec, encodeFrame, MessageReader, okStatus, responseFields, statu
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
-import { type Clock } from "../../runtime/clock.js";
+import type { Clock } from "../../runtime/clock.js";
 import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
 /**

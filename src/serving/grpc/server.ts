@@ -210,8 +210,7 @@ class Http2RpcServer implements RpcServer {
       const message = `Received a HEADERS frame with :method ${quoted(method)} which should be POST`;
       return { httpStatus: 405, status: { code: Code.INTERNAL, message } };
     }
-    const encoding = headers["grpc-encoding"];
-    const problem = encodingProblem(typeof encoding === "string" ? encoding : undefined);
+    const problem = encodingProblem(headers["grpc-encoding"]);
     return problem === undefined ? undefined : { httpStatus: 200, status: problem };
   }
 
