@@ -1,10 +1,10 @@
 /** Tests of the self-signed certificates that a server generates for itself. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import * as diskSync from "../../../src/base/files/disk-sync.js";
 import { type SelfSignedOptions, selfSignedPair } from "../../../src/serving/tls/self-signed.js";
 import { TestCa } from "../../support/certificates.js";
 import { logTo } from "./tls-fixtures.js";
@@ -72,8 +72,10 @@ describe("a self-signed certificate", () => {
 
   it.skipIf(process.platform === "win32")("is synced, with every new directory entry", async () => {
     const synced = new Set<number>();
-    using _ = vi.spyOn(diskSync, "syncHandle").mockImplementation(async (file) => {
-      synced.add((await file.stat()).ino);
+    await using handle = await open(root);
+    const prototype = Object.getPrototypeOf(handle) as FileHandle;
+    using _ = vi.spyOn(prototype, "sync").mockImplementation(async function (this: FileHandle) {
+      synced.add((await this.stat()).ino);
     });
     const { certFile, keyFile } = await selfSignedPair(options);
     const paths = [certFile, keyFile, options.directory, join(root, "data", "fixtures"), join(root, "data"), root];
