@@ -39,12 +39,14 @@ export class CompactionHashes {
   }
 
   /**
-   * Hashes the oldest compaction whose hash would stay in the cache, and skips those before it. Passes `done` the revision up to which rows
-   * may then be deleted, or -1 if no compaction is queued.
+   * Hashes the oldest compaction whose hash would stay in the cache, and skips those before it. If space is short, skips all but the latest,
+   * because each queued compaction retains its history. Passes `done` the revision up to which rows may then be deleted, or -1 if no
+   * compaction is queued.
    */
-  hashNext(done: (revision: number) => void): void {
+  hashNext(isSpaceShort: () => boolean, done: (revision: number) => void): void {
     const isHashed = this.isEnabled && !this.isIdle && this.state.reader.size().inUseBytes <= hashedStateBytesMax;
-    const skipped = this.due.splice(0, this.due.length - (isHashed ? cachedHashesMax : 0));
+    const hashedMax = isHashed && isSpaceShort() ? 1 : cachedHashesMax;
+    const skipped = this.due.splice(0, this.due.length - (isHashed ? hashedMax : 0));
     for (const compaction of skipped) this.storeHash(compaction, undefined);
     const [next] = this.due;
     if (next === undefined) return done(skipped.at(-1)?.revision ?? -1);

@@ -100,14 +100,6 @@ export class Defragmentation {
     }
   }
 
-  /** Whether the disk has space for a copy of the data as it is now. */
-  async hasSpace(): Promise<boolean> {
-    const { state, diskSpace, callbacks } = this.options;
-    const space = await diskSpace?.();
-    if (callbacks.closed) throw new WireError(status.Stopped);
-    return space === undefined || space.freeBytes >= copyBytesNeeded(state.reader.size().inUseBytes, space);
-  }
-
   /** Throws unless the disk has space for the copy. If the copy filled the disk, the member could not write its log and would stop. */
   private async assertSpace(previousFreeBytes = Number.NEGATIVE_INFINITY): Promise<void> {
     const { state, diskSpace, clock, callbacks } = this.options;

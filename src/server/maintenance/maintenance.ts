@@ -33,10 +33,12 @@ export interface MaintenanceOptions {
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
   /** False with auto-maintenance, where writes may be waiting for a compaction. A hash would delay it by seconds per gigabyte. */
   readonly hashesCompactions: boolean;
+  /** Whether the history that waits for a queue of hashes could fill the quota. */
+  readonly isSpaceShort: () => boolean;
   /** See `WatchHub.needsHistory`. */
   readonly needsHistory: (compactRevision: number) => boolean;
   readonly callbacks: RunnerCallbacks;
-  readonly defragmentation: Pick<Defragmentation, "run" | "hasSpace">;
+  readonly defragmentation: Pick<Defragmentation, "run">;
   readonly observer: ReplicaObserver | undefined;
 }
 
@@ -117,21 +119,19 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   async defragment(): Promise<void> {
-    const { defragmentation, needsHistory, state } = this.options;
-    const isDelayed = (): boolean => this.waitedMs > 0 || needsHistory(state.reader.compactRevision());
-    if (this.compacting && (isDelayed() || !(await defragmentation.hasSpace()))) await this.waitForSmallerCopy();
-    await defragmentation.run();
+    if (this.compacting) await this.waitForSmallerCopy();
+    await this.options.defragmentation.run();
     // The new file records how far compaction had progressed when the copy was made, so resume compaction from that point.
     this.compact();
   }
 
-  /** A compaction is acknowledged before its rows are deleted. The copy may fit once they are. */
+  /** A compaction is acknowledged before its rows are deleted. A copy that included them would free little, and might not fit. */
   private async waitForSmallerCopy(): Promise<void> {
     const limit = deadline(this.options.clock, compactionWaitMsMax);
     try {
       await this.compactionFinished(limit);
     } catch (error) {
-      // After the timeout, the defragmentation itself reports the lack of space.
+      // After the timeout, the defragmentation copies what is there.
       if (!limit.signal.aborted) throw error;
     } finally {
       limit.cancel();
@@ -221,7 +221,7 @@ export class Maintenance implements ReplicaMaintenance {
   private startRound(): void {
     if (this.options.callbacks.closed) return;
     this.longReads += 1;
-    this.hashes.hashNext((revision) => {
+    this.hashes.hashNext(this.options.isSpaceShort, (revision) => {
       this.longReads -= 1;
       // A snapshot may have replaced the state during the hash.
       this.compactRevision = Math.max(this.compactRevision, revision);

@@ -178,6 +178,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     defragmentation,
     needsHistory: options.needsHistory,
     hashesCompactions: options.autoMaintenance === undefined,
+    isSpaceShort: (): boolean => reader.size().inUseBytes > space.policy.limits.quotaBytes / 2,
     callbacks,
     linearizableRead,
     clock,

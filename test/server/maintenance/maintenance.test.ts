@@ -78,6 +78,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     linearizableRead: async () => undefined,
     observer: undefined,
     hashesCompactions: true,
+    isSpaceShort: () => false,
     needsHistory: () => false,
     ...more,
   };
@@ -132,6 +133,15 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.compactionStarted(compaction);
     await maintenance.defragment();
     expect(changesLeft(durable)).toBe(1);
+    maintenance.close();
+  });
+
+  it("leaves the history of a running compaction out of a defragmented file", async () => {
+    const durable = await start(mode);
+    const maintenance = createMaintenance(durable);
+    maintenance.compactionStarted(await overwrite(durable, 2, 2500));
+    await maintenance.defragment();
+    expect(durable.state.reader.size().allocatedBytes).toBeLessThan(200_000);
     maintenance.close();
   });
 
@@ -341,9 +351,12 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("finishes a compaction in the new file if a defragmentation interrupts it", async () => {
     const durable = await start(mode);
-    await overwrite(durable, 2, 5000);
     const maintenance = createMaintenance(durable);
-    await maintenance.defragment();
+    await maintenance.compactionFinished();
+    const compaction = await overwrite(durable, 2, 5000);
+    const defragmenting = maintenance.defragment();
+    maintenance.compactionStarted(compaction);
+    await defragmenting;
     await maintenance.compactionFinished();
     await maintenance.defragment();
     expect(durable.state.reader.size().inUseBytes).toBeLessThan(200_000);
@@ -417,18 +430,24 @@ describe("maintenance", () => {
     maintenance.close();
   });
 
-  it("rejects pending and later calls when the member stops", async () => {
+  it.each(["compaction", "copy"])("rejects pending and later calls when the member stops during a %s", async (work) => {
     const durable = await start("inline");
     const requested: string[] = [];
     const exportTo = (path: string): void => void requested.push(path);
-    const silent = { ...durable.state, file: "state-1.db", compactStep: never, exportTo };
+    const silent = {
+      ...durable.state,
+      file: "state-1.db",
+      exportTo,
+      ...(work === "compaction" && { compactStep: never }),
+    };
     const maintenance = createMaintenance(durable, { state: silent });
     const waiting = [
-      maintenance.compactionFinished(),
+      ...(work === "compaction" ? [maintenance.compactionFinished()] : []),
       maintenance.openSnapshot(neverAborted),
       maintenance.defragment(),
     ];
-    await expect.poll(() => requested).toHaveLength(2);
+    // The defragmentation starts its copy only after the compaction.
+    await expect.poll(() => requested).toHaveLength(work === "compaction" ? 1 : 2);
     maintenance.close();
     for (const call of waiting) await expect(call).rejects.toMatchObject(status.Stopped);
     expect(pauses).toEqual([]);
@@ -477,4 +496,20 @@ it("gives the watchers of each compaction their own time, even if the compaction
   for (const compaction of compactions) maintenance.compactionStarted(compaction);
   await maintenance.compactionFinished();
   expect([polls, changesLeft(durable)]).toEqual([400, 1]);
+});
+
+it.each([
+  { isShort: false, hashed: [0, 1, 2, 3] },
+  { isShort: true, hashed: [0, 3] },
+])("hashes the queued compactions $hashed if short of space is $isShort", async ({ isShort, hashed }) => {
+  const durable = await start("threaded");
+  const maintenance = createMaintenance(durable, { isSpaceShort: () => isShort });
+  await maintenance.compactionFinished();
+  const compactions: Compaction[] = [];
+  for (const first of [2, 8, 14, 20]) compactions.push(await overwrite(durable, first, 5));
+  using hash = vi.spyOn(durable.state, "hashCompaction");
+  for (const compaction of compactions) maintenance.compactionStarted(compaction);
+  await maintenance.compactionFinished();
+  expect(hash.mock.calls.map(([compaction]) => compactions.indexOf(compaction))).toEqual(hashed);
+  expect(changesLeft(durable)).toBe(1);
 });
