@@ -111,7 +111,7 @@ export function readMetricsFrom(
   metrics.quotaMemberBytes.readFrom(() =>
     policy.isAutomatic ? encodeLimit(policy.ownLimits.quotaBytes) : replica.space.quotaBytes,
   );
-  metrics.quotaUsedBytes.readFrom(() => state.size()[policy.isAutomatic ? "inUseBytes" : "allocatedBytes"]);
+  metrics.quotaUsedBytes.readFrom(() => replica.space.usedBytes);
   metrics.quotaDelayedWrites.readFrom(() => policy.delayed.count);
   metrics.serverVersion.labels({ server_version: serverVersion }).set(1);
   metrics.serverGoVersion.labels({ server_go_version: `node${process.versions.node}` }).set(1);

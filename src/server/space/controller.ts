@@ -91,6 +91,12 @@ export class SpaceController implements Quota {
       : encodeLimit(this.policy.limits.quotaBytes);
   }
 
+  /** The size that counts against the quota. */
+  get usedBytes(): number {
+    const { inUseBytes, allocatedBytes } = this.options.state.size();
+    return this.policy.isAutomatic ? Math.max(0, inUseBytes - this.tombstoneBytes()) : allocatedBytes;
+  }
+
   /** Returns this member's response to a peer's poll. */
   report(): SpaceAnswer {
     const { core, lowDisk, defragmentation } = this.options;
@@ -193,13 +199,12 @@ export class SpaceController implements Quota {
     const { core, state, clock, maintenance, defragmentation, lowDisk, proposals } = this.options;
     this.stopped.signal.throwIfAborted();
     this.measuredMs = clock.monotonicMs();
-    const { compactedRevision } = maintenance;
     return this.policy.observe({
       ...state.size(),
       nowMs: this.measuredMs,
       revision: state.revision(),
-      tombstoneBytes: this.policy.isAutomatic && compactedRevision > 0 ? state.tombstoneBytes(compactedRevision) : 0,
-      compactedRevision,
+      tombstoneBytes: this.tombstoneBytes(),
+      compactedRevision: maintenance.compactedRevision,
       isCompacting: maintenance.isCompacting,
       isDefragmenting: defragmentation.isRunning || this.jobs.has("defragmentation"),
       pendingBytes: proposals.pendingBytes,
@@ -213,6 +218,11 @@ export class SpaceController implements Quota {
       peers: this.reports.others,
       isClusterKnown: core.leader !== undefined && this.reports.isComplete,
     });
+  }
+
+  private tombstoneBytes(): number {
+    const { compactedRevision } = this.options.maintenance;
+    return this.policy.isAutomatic && compactedRevision > 0 ? this.options.state.tombstoneBytes(compactedRevision) : 0;
   }
 
   private settle(write: DelayedWrite, error: WireError | undefined): void {

@@ -219,6 +219,8 @@ describe("the NOSPACE alarm", () => {
       await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
       await cluster.settle(write(1n, "first"));
       await cluster.run(500);
+      const { space } = cluster.replica(1n);
+      expect(space.usedBytes).toBeLessThan(0.8 * space.quotaBytes);
       await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
     },
   );

@@ -65,8 +65,7 @@ export class DefragmentationPolicy {
   mayRepack(usage: Usage, mark: WriteMark): boolean {
     const { nowMs, quotaBytes, isCorrupt } = usage;
     const isResting = nowMs < this.notBeforeMs.full && this.deletedBytes < deletedShare * quotaBytes;
-    const hasSpace = nowMs < this.freedMs || hasSpaceForCopy(usage);
-    return hasSpace && !isResting && !isCorrupt && this.packedRevision < mark.revision;
+    return this.mayFit(usage) && !isResting && !isCorrupt && this.packedRevision < mark.revision;
   }
 
   /** `needsRepack` is set if compaction did not free enough space. `floorBytes` is the usage after the last deep compaction. */
@@ -81,7 +80,9 @@ export class DefragmentationPolicy {
       return "full";
     }
     const isWorthwhile = nowMs >= this.notBeforeMs.routine && this.isWorthwhile(usage, floorBytes);
-    this.lacksDiskSpace = isWorthwhile && !hasSpaceForCopy(usage);
+    this.lacksDiskSpace = isWorthwhile
+      ? !hasSpaceForCopy(usage, "routine")
+      : usage.alarmed.length > 0 && !this.mayFit(usage);
     this.wantedSinceMs = isWorthwhile && !this.lacksDiskSpace ? (this.wantedSinceMs ?? nowMs) : undefined;
     // New writes reuse free pages, so wait to see whether the pages stay free.
     const dueMs = (this.wantedSinceMs ?? Infinity) + (isTight(usage) ? 0 : this.rule.delayMs);
@@ -116,6 +117,10 @@ export class DefragmentationPolicy {
     [this.packedRevision, this.packedBytes, this.notBeforeMs.full] = [-Infinity, 0, -Infinity];
   }
 
+  private mayFit(usage: Usage): boolean {
+    return usage.nowMs < this.freedMs || hasSpaceForCopy(usage, "full");
+  }
+
   private isWorthwhile(usage: Usage, floorBytes: number): boolean {
     const { allocatedBytes, inUseBytes, disk, quotaBytes } = usage;
     const freeBytes = allocatedBytes - inUseBytes;
@@ -130,9 +135,9 @@ function isTight({ disk }: Usage): boolean {
   return disk !== undefined && disk.freeBytes < 2 * freeBytesMin(disk);
 }
 
-/** The copy must fit, and must not make the disk nearly full unless it already is. */
-function hasSpaceForCopy({ disk, inUseBytes }: Usage): boolean {
+/** The copy must fit. A routine copy also must not make the disk nearly full, unless it already is. A full store refuses writes anyway. */
+function hasSpaceForCopy({ disk, inUseBytes }: Usage, reason: DefragmentationReason): boolean {
   if (disk === undefined || disk.totalBytes === 0) return true;
-  const reservedBytes = disk.freeBytes < resumeBytes(disk) ? 0 : freeBytesMin(disk);
+  const reservedBytes = reason === "full" || disk.freeBytes < resumeBytes(disk) ? 0 : freeBytesMin(disk);
   return disk.freeBytes - reservedBytes >= copyBytesNeeded(inUseBytes, disk);
 }

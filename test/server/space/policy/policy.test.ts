@@ -1,7 +1,9 @@
 /** The promises of the space policy, on a model of a cluster whose stores fragment and whose maintenance takes time. */
+
 import { describe, expect, it } from "vitest";
 import { status, type WireStatus } from "../../../../proto/status.js";
 import type { DelayedWrite } from "../../../../src/server/space/policy/delayed-writes.js";
+import { copyBytesNeeded } from "../../../../src/server/space/policy/disk-thresholds.js";
 import { emptyTablesBytes } from "../../../../src/server/space/policy/limits.js";
 import { SpacePolicy } from "../../../../src/server/space/policy/policy.js";
 import type { SpaceSample, Usage } from "../../../../src/server/space/policy/sample.js";
@@ -250,6 +252,21 @@ describe("with auto-maintenance", () => {
     expect(mayRepack(100)).toBe(false);
     defragmentation.ended({ before: model.usage(member), after: model.usage(member), isDone: true });
     expect([mayRepack(1000), mayRepack(5000)]).toEqual([true, false]);
+  });
+
+  it.each([
+    { spareBytes: 0, repacks: true },
+    { spareBytes: -1, repacks: false },
+  ])("repacks a full store if a manual defragmentation would fit, and otherwise reports why not: %o", (row) => {
+    const model = new Model(slowRepack);
+    const [member] = model.members as [Member];
+    const { defragmentation } = member.policy;
+    const [inUseBytes, totalBytes] = [quota, 10 * quota];
+    const freeBytes = copyBytesNeeded(inUseBytes, { totalBytes, freeBytes: 0 }) + row.spareBytes;
+    const usage = { ...model.usage(member, { inUseBytes, disk: { totalBytes, freeBytes } }), alarmed: [1n] };
+    expect(defragmentation.mayRepack(usage, { revision: 1, writtenBytes: 0 })).toBe(row.repacks);
+    defragmentation.due(usage, undefined, 0);
+    expect(defragmentation.lacksDiskSpace).toBe(!row.repacks);
   });
 
   it("lets a learner clear its own alarm", () => {
