@@ -233,7 +233,9 @@ export function hasAutoMaintenance({ metrics }: Pick<MemberFacts, "metrics">): b
 
 /** Returns the size that counts against a member's quota. */
 export function countedSize({ dbSize, dbSizeInUse }: StatusResponse, metrics: MemberFacts["metrics"]): bigint {
-  return hasAutoMaintenance({ metrics }) ? dbSizeInUse : dbSize;
+  if (!hasAutoMaintenance({ metrics })) return dbSize;
+  // The metric leaves out the tombstones that do not count.
+  return BigInt(Math.round(metricOf({ metrics }, "litecd_quota_used_bytes") ?? Number(dbSizeInUse)));
 }
 
 /** The advice for a full store with `--auto-maintenance`, where compaction and defragmentation need no operator. */

@@ -6,6 +6,7 @@ import {
   checkEachMember,
   found,
   isResponding,
+  knownRevisions,
   listed,
   noFindings,
   rejoinAdvice,
@@ -63,7 +64,12 @@ function dataDiffers(facts: Facts): Outcome {
   }
   const compactions = new Set([...groups.keys()].map((group) => group.split(" ")[0]));
   // Identical data can hash differently while a compaction is in progress.
-  if (compactions.size > 1) return { findings: [], unseen: [...unseen, { why: "a compaction is in progress" }] };
+  if (compactions.size > 1) {
+    // At the compact revision itself, only some members may have a cached hash from before the compaction.
+    const isAtCompaction = knownRevisions(compared).every((revision) => compactions.has(String(revision)));
+    const why = isAtCompaction ? "no write has followed the last compaction" : "a compaction is in progress";
+    return { findings: [], unseen: [...unseen, { why }] };
+  }
   const [largestGroup = [], ...others] = [...groups.values()].toSorted((left, right) => right.length - left.length);
   if (others.length === 0) return { findings: [], unseen };
   const differingNames = others.flat().map(memberName);

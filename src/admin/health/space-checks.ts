@@ -37,10 +37,11 @@ function spaceLow(facts: Facts): Outcome {
     const usedBytes = countedSize(member.status.value, member.metrics);
     const isMaintained = hasAutoMaintenance(member);
     const url = shellQuote(member.endpoint ?? "");
+    const wait = isMaintained ? "writes wait for compaction and defragmentation. If those free too little, " : "";
     return {
       level: share >= 0.95 ? "critical" : "warning",
       what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(usedBytes)} of ${humanSize(BigInt(quota.value))}`,
-      meaning: `At 100 % the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
+      meaning: `At 100 % ${wait}the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
       ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)
         ? { help: `Run 'litectl defrag --endpoints ${url}' to reclaim ${humanSize(dbSize - dbSizeInUse)}.` }
         : { help: isMaintained ? deleteKeysAdvice : freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),

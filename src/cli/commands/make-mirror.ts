@@ -28,7 +28,8 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
   static override description =
     "Copies the keys at --endpoints to the destination, then mirrors every change until interrupted. Prints the number of\n" +
     "copied changes every 30 s. Leases need --leases, and users and roles need --auth. Keys that exist only at the\n" +
-    "destination are kept. The initial copy is written in batches. After that, each revision is one transaction.\n\n" +
+    "destination are kept. The initial copy is written in batches. After that, each revision is one transaction,\n" +
+    "unless it exceeds the destination's limits.\n\n" +
     "To migrate a cluster, stop the writers and then put the --until key. The mirror exits with code 0 once the destination\n" +
     "is complete. With --until, the mirror merges revisions to keep up, so the destination skips intermediate states. Only\n" +
     "a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +

@@ -417,6 +417,11 @@ function laggard(number: number, applied: bigint): MemberFacts {
 describe("the checks", () => {
   it("count only pages in use against the quota with auto-maintenance", () => {
     expect(findingsIn(cluster([maintained(1, { dbSize: 2_100_000_000n, dbSizeInUse: 100_000_000n })]))).toEqual([]);
+    const tombstones = {
+      ...maintained(1, { dbSizeInUse: 2_100_000_000n }),
+      metrics: metrics("litecd_auto_maintenance 1\nlitecd_quota_used_bytes 1000"),
+    };
+    expect(findingsIn(cluster([tombstones]))).toEqual([]);
     expect(findingsIn(cluster([maintained(1, { dbSize: 2_100_000_000n, dbSizeInUse: 1_700_000_000n })]))).toEqual([
       "warning space-low: m1 uses 85 % of its quota: 1.7 GB of 2.0 GB",
     ]);
@@ -501,6 +506,11 @@ describe("one of two member clocks", () => {
 });
 
 describe("member data", () => {
+  it("is not compared at the compact revision if only some members have a cached hash", () => {
+    const { unseen } = diagnose(cluster([member(1), member(2, { hash: hash(2, 100n) }), member(3)]));
+    expect(unseen).toEqual([{ name: "data-differs", why: "no write has followed the last compaction" }]);
+  });
+
   it("is not compared during a compaction", () => {
     const diagnosis = diagnose(cluster([member(1), member(2, { hash: hash(2, 80n) }), member(3)]));
     expect(diagnosis.findings).toEqual([]);

@@ -270,8 +270,10 @@ function quotaAlerts(
   const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
   if (fullest === undefined) return [];
   const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes fail at 100 %`;
-  if (hasAutoMaintenance(fullest))
-    return [{ level: "warning", what, remedy: deleteKeysRemedy, commands: commandsFor(target, "doctor") }];
+  if (hasAutoMaintenance(fullest)) {
+    const remedy = `Writes first wait for compaction and defragmentation. ${deleteKeysRemedy}`;
+    return [{ level: "warning", what, remedy, commands: commandsFor(target, "doctor") }];
+  }
   const remedy = "Find what uses the space, compact the history, and defragment.";
   return [{ level: "warning", what, remedy, commands: commandsFor(target, ...reclaimCommands) }];
 }
