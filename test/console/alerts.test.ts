@@ -38,7 +38,7 @@ describe("alerts", () => {
     [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
     [[{}, sized(90n), {}], ["m2 uses 90 % of its quota: writes fail at 100 %"]],
     [[{ ...sized(110n, 50n), ...maintained }], []],
-    [[{ ...sized(110n, 85n), ...maintained }], ["m1 uses 85 % of its quota: writes fail at 100 %"]],
+    [[{ ...sized(110n, 85n), ...maintained }], ["m1 uses 85 % of its quota: writes wait at 100 %"]],
   ])("state the problem and its consequence: %#", (members, expected) => {
     expect(alertsFor(members).map(({ what }) => what)).toEqual(expected);
   });

@@ -39,7 +39,8 @@ function spaceLow(facts: Facts): Outcome {
     const url = shellQuote(member.endpoint ?? "");
     const wait = isMaintained ? "writes wait for compaction and defragmentation. If those free too little, " : "";
     return {
-      level: share >= 0.95 ? "critical" : "warning",
+      // With auto-maintenance, overwrites regularly fill the quota, and no write fails. If one does, the NOSPACE alarm is critical.
+      level: share >= 0.95 && !isMaintained ? "critical" : "warning",
       what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(usedBytes)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % ${wait}the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
       ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)

@@ -1,7 +1,7 @@
 /**
  * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
- * member stops. After a restart, for a large state, or with auto-maintenance, no hash is cached, and HashKV hashes the remaining data
- * instead. The two methods can give different hashes, so the corruption checks never use the cached hashes.
+ * member stops. After a restart, for a large state, or if the space policy allows no wait for the hash, none is cached, and HashKV hashes
+ * the remaining data instead. The two methods can give different hashes, so the corruption checks never use the cached hashes.
  */
 import type { Compaction, HashResult } from "../state/types.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";
@@ -18,15 +18,16 @@ type HashCallback = (hash: HashResult | undefined) => void;
 
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
-  private readonly isEnabled: boolean;
+  private readonly dueMax: () => number;
   private readonly cached = new Map<number, HashResult>();
   /** Compactions that have not been hashed yet, oldest first. */
   private readonly due: Compaction[] = [];
   private waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
 
-  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">, isEnabled: boolean) {
+  /** `dueMax` returns how many compactions may wait for their hash. */
+  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">, dueMax: () => number) {
     this.state = state;
-    this.isEnabled = isEnabled;
+    this.dueMax = dueMax;
   }
 
   /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
@@ -39,14 +40,12 @@ export class CompactionHashes {
   }
 
   /**
-   * Hashes the oldest compaction whose hash would stay in the cache, and skips those before it. If space is short, skips all but the latest,
-   * because each queued compaction retains its history. Passes `done` the revision up to which rows may then be deleted, or -1 if no
-   * compaction is queued.
+   * Hashes the oldest compaction that may wait and whose hash would stay in the cache, and skips those before it. Passes `done` the revision
+   * up to which rows may then be deleted, or -1 if no compaction is queued.
    */
-  hashNext(isSpaceShort: () => boolean, done: (revision: number) => void): void {
-    const isHashed = this.isEnabled && !this.isIdle && this.state.reader.size().inUseBytes <= hashedStateBytesMax;
-    const hashedMax = isHashed && isSpaceShort() ? 1 : cachedHashesMax;
-    const skipped = this.due.splice(0, this.due.length - (isHashed ? hashedMax : 0));
+  hashNext(done: (revision: number) => void): void {
+    const isHashed = !this.isIdle && this.state.reader.size().inUseBytes <= hashedStateBytesMax;
+    const skipped = this.due.splice(0, this.due.length - (isHashed ? Math.min(cachedHashesMax, this.dueMax()) : 0));
     for (const compaction of skipped) this.storeHash(compaction, undefined);
     const [next] = this.due;
     if (next === undefined) return done(skipped.at(-1)?.revision ?? -1);

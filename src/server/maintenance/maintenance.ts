@@ -31,10 +31,8 @@ export interface MaintenanceOptions {
   readonly upkeep: Pick<StateUpkeep, "commit">;
   readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
-  /** False with auto-maintenance, where writes may be waiting for a compaction. A hash would delay it by seconds per gigabyte. */
-  readonly hashesCompactions: boolean;
-  /** Whether the history that waits for a queue of hashes could fill the quota. */
-  readonly isSpaceShort: () => boolean;
+  /** See `SpacePolicy.dueHashesMax`. */
+  readonly dueHashesMax: () => number;
   /** See `WatchHub.needsHistory`. */
   readonly needsHistory: (compactRevision: number) => boolean;
   readonly callbacks: RunnerCallbacks;
@@ -76,7 +74,7 @@ export class Maintenance implements ReplicaMaintenance {
 
   constructor(options: MaintenanceOptions) {
     this.options = options;
-    this.hashes = new CompactionHashes(options.state, options.hashesCompactions);
+    this.hashes = new CompactionHashes(options.state, options.dueHashesMax);
     this.compactRevision = options.state.reader.compactRevision();
     this.compactedRevision = this.compactRevision;
     // Resume a compaction that a crash interrupted.
@@ -221,7 +219,7 @@ export class Maintenance implements ReplicaMaintenance {
   private startRound(): void {
     if (this.options.callbacks.closed) return;
     this.longReads += 1;
-    this.hashes.hashNext(this.options.isSpaceShort, (revision) => {
+    this.hashes.hashNext((revision) => {
       this.longReads -= 1;
       // A snapshot may have replaced the state during the hash.
       this.compactRevision = Math.max(this.compactRevision, revision);

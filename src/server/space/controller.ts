@@ -93,8 +93,7 @@ export class SpaceController implements Quota {
 
   /** The size that counts against the quota. */
   get usedBytes(): number {
-    const { inUseBytes, allocatedBytes } = this.options.state.size();
-    return this.policy.isAutomatic ? Math.max(0, inUseBytes - this.tombstoneBytes()) : allocatedBytes;
+    return this.policy.countedBytes(this.options.state.size(), this.tombstoneBytes());
   }
 
   /** Returns this member's response to a peer's poll. */

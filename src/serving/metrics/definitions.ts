@@ -240,7 +240,7 @@ const definitions = {
   autoMaintenance: gauge("litecd_auto_maintenance", "Whether this member runs with --auto-maintenance (1) or not (0)."),
   quotaUsedBytes: gauge(
     "litecd_quota_used_bytes",
-    "Size that counts against the quota, in bytes: the pages in use with --auto-maintenance, and otherwise the whole state database.",
+    "Size that counts against the quota, in bytes: the whole state database, or with --auto-maintenance the pages in use without the tombstones of the compact revision.",
   ),
   quotaMemberBytes: gauge(
     "litecd_quota_member_bytes",

@@ -427,6 +427,19 @@ describe("the checks", () => {
     ]);
   });
 
+  it("report a store at its quota as critical only without auto-maintenance", () => {
+    const full = { dbSize: 2_040_000_000n, dbSizeInUse: 2_040_000_000n };
+    const spaceLow = (one: MemberFacts) => diagnose(cluster([one])).findings.find(({ name }) => name === "space-low");
+    expect(spaceLow(member(1, { status: status(1, full) }))).toMatchObject({
+      level: "critical",
+      meaning: "At 100 % the whole cluster refuses writes.",
+    });
+    expect(spaceLow(maintained(1, full))).toMatchObject({
+      level: "warning",
+      meaning: expect.stringContaining("At 100 % writes wait for compaction and defragmentation."),
+    });
+  });
+
   it("each have a test case in this file", () => {
     expect([...new Set(unhealthyCases.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
   });

@@ -77,8 +77,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     },
     linearizableRead: async () => undefined,
     observer: undefined,
-    hashesCompactions: true,
-    isSpaceShort: () => false,
+    dueHashesMax: () => Infinity,
     needsHistory: () => false,
     ...more,
   };
@@ -499,11 +498,12 @@ it("gives the watchers of each compaction their own time, even if the compaction
 });
 
 it.each([
-  { isShort: false, hashed: [0, 1, 2, 3] },
-  { isShort: true, hashed: [0, 3] },
-])("hashes the queued compactions $hashed if short of space is $isShort", async ({ isShort, hashed }) => {
+  { dueMax: Infinity, hashed: [0, 1, 2, 3] },
+  { dueMax: 1, hashed: [0, 3] },
+  { dueMax: 0, hashed: [] },
+])("hashes the compactions $hashed if $dueMax may wait for their hash", async ({ dueMax, hashed }) => {
   const durable = await start("threaded");
-  const maintenance = createMaintenance(durable, { isSpaceShort: () => isShort });
+  const maintenance = createMaintenance(durable, { dueHashesMax: () => dueMax });
   await maintenance.compactionFinished();
   const compactions: Compaction[] = [];
   for (const first of [2, 8, 14, 20]) compactions.push(await overwrite(durable, first, 5));

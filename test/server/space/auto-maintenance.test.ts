@@ -304,6 +304,22 @@ describe("defragmentation", () => {
 });
 
 describe("without auto-maintenance", () => {
+  it.each([
+    { writes: 10, hasHash: [true, true, true, true] },
+    { writes: 35, hasHash: [true, false, false, true] },
+  ])("skips the hashes of overlapping compactions only above half of the quota: %o", async ({ writes, hasHash }) => {
+    await start(1, () => ({ autoMaintenance: undefined }));
+    await cluster.settle(writeMany(1n, writes, (n) => `k${n}`));
+    const replica = cluster.replica(1n);
+    const revisions = [2, 3, 4, 5];
+    const compact = (revision: number) =>
+      replica.propose({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
+    await cluster.settle(Promise.all(revisions.map(compact)));
+    await cluster.settle(replica.maintenance.compactionFinished());
+    const hashes = await cluster.settle(Promise.allSettled(revisions.map((at) => replica.maintenance.hashKv(at))));
+    expect(hashes.map((hash) => hash.status === "fulfilled")).toEqual(hasHash);
+  });
+
   it("raises the alarm of a member that no client writes to, and after a disarm only once more is put", async () => {
     await start(3, (id) => ({ autoMaintenance: undefined, quotaBackendBytes: id === 3n ? 100 * kibibyte : -1 }));
     await cluster.put(1n, "a", value);

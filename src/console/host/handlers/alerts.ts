@@ -269,9 +269,10 @@ function quotaAlerts(
 ): readonly Alert[] {
   const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
   if (fullest === undefined) return [];
-  const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes fail at 100 %`;
-  if (hasAutoMaintenance(fullest)) {
-    const remedy = `Writes first wait for compaction and defragmentation. ${deleteKeysRemedy}`;
+  const isMaintained = hasAutoMaintenance(fullest);
+  const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes ${isMaintained ? "wait" : "fail"} at 100 %`;
+  if (isMaintained) {
+    const remedy = `Writes fail if compaction and defragmentation then free too little. ${deleteKeysRemedy}`;
     return [{ level: "warning", what, remedy, commands: commandsFor(target, "doctor") }];
   }
   const remedy = "Find what uses the space, compact the history, and defragment.";

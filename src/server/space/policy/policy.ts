@@ -6,6 +6,7 @@
  * and the member compacts and repacks before it refuses a write. docs/guides/space.md states what that guarantees.
  */
 import { status, type WireStatus } from "../../../../proto/status.js";
+import type { StateSize } from "../../state/types.js";
 import { PressureCompaction, Retention, type RevisionSample } from "./compaction.js";
 import { DefragmentationPolicy, type DefragmentationReason } from "./defragmentation.js";
 import { type DelayedWrite, DelayedWrites, type Verdict } from "./delayed-writes.js";
@@ -84,12 +85,24 @@ export class SpacePolicy {
       this.ownLimits = limitsOnDisk(quotaBackendBytes, sample);
       this.limits = clusterLimits(memberId, quotaBackendBytes, sample);
     }
-    const sizeBytes = isAutomatic ? sample.inUseBytes - sample.tombstoneBytes : sample.allocatedBytes;
-    const usedBytes = Math.max(0, sizeBytes - emptyTablesBytes);
+    const usedBytes = Math.max(0, this.countedBytes(sample, sample.tombstoneBytes) - emptyTablesBytes);
     this.estimateBytes = usedBytes + (isAutomatic ? sample.pendingBytes : 0);
     const alarmed = sample.alarms.filter(({ type }) => type === "NOSPACE").map((alarm) => alarm.memberId);
     const isCorrupt = sample.alarms.some(({ type }) => type === "CORRUPT");
     return { ...sample, ...this.limits, usedBytes, writtenBytes, alarmed, isCorrupt };
+  }
+
+  /** Returns the part of the state file that counts against the quota. */
+  countedBytes({ inUseBytes, allocatedBytes }: StateSize, tombstoneBytes: number): number {
+    return this.isAutomatic ? Math.max(0, inUseBytes - tombstoneBytes) : allocatedBytes;
+  }
+
+  /** Returns how many of the latest compactions may retain their history until they are hashed. */
+  dueHashesMax({ inUseBytes }: StateSize): number {
+    // Writes may be waiting for the compaction, and a hash would delay it by seconds per gigabyte.
+    if (this.isAutomatic) return 0;
+    // Only a compaction that arrived during another one can be skipped. etcd never has a hash for such a compaction.
+    return inUseBytes > this.limits.quotaBytes / 2 ? 1 : Infinity;
   }
 
   /** Counts a write against the quota if it fits according to the estimate. */
