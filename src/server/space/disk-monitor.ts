@@ -43,6 +43,11 @@ const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
 const walBytesMin = 1024 * 1024;
 /** Delay before the ballast file is written, so that writing it does not slow down startup. Short-lived members need no ballast. */
 const ballastAfterMs = 10_000;
+/**
+ * A shortage also ends when the disk has had `freeBytesMin` free for this long. Otherwise a temporary file, such as the copy of a
+ * defragmentation, would stop writes for good on a disk that had less than `resumeBytes` free before.
+ */
+const settledMs = 10_000;
 
 type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "expectedFiles" | "space">;
 /** `usable` excludes the space that a running defragmentation still needs. */
@@ -52,7 +57,8 @@ export class DiskMonitor {
   private readonly options: DiskMonitorOptions;
   private readonly ended = new AbortController();
   private readonly startedMs: number;
-  private readonly lowDirs = new Set<string>();
+  /** The directories that are nearly full, each with the last time at which it had less than `freeBytesMin`. */
+  private readonly lowDirs = new Map<string, number>();
   private intervalMs = intervalMs;
   private checking: Promise<void> | undefined;
   private cancelCheck: (() => void) | undefined;
@@ -113,11 +119,13 @@ export class DiskMonitor {
 
   /** Counts the growth of `expected` files as used. Otherwise they would compete with the member's writes for the last free bytes. */
   private async measure(dir: string, expected: readonly ExpectedFile[]): Promise<MeasuredDisk> {
-    const { logger, onMeasured, measure = diskSpace } = this.options;
+    const { clock, logger, onMeasured, measure = diskSpace } = this.options;
     const growth = growthBytes(expected.filter(({ path }) => dirname(path) === dir));
     let space = await measure(dir);
     const wasLow = this.lowDirs.has(dir);
-    const isLow = space.freeBytes - growth < (wasLow ? resumeBytes(space) : freeBytesMin(space));
+    const [usableBytes, nowMs] = [space.freeBytes - growth, clock.monotonicMs()];
+    const shortMs = usableBytes < freeBytesMin(space) ? nowMs : (this.lowDirs.get(dir) ?? -Infinity);
+    const isLow = usableBytes < resumeBytes(space) && nowMs - shortMs < settledMs;
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is nearly full: deleted the ballast (a placeholder file) to free space", { dir });
       // Deleting the ballast must not end the shortage by itself, so report less free space than is needed to resume. The next check
@@ -128,7 +136,7 @@ export class DiskMonitor {
     const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
     if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge the disk", fields);
     if (wasLow && !isLow) logger.info("the disk has enough space again", fields);
-    if (isLow) this.lowDirs.add(dir);
+    if (isLow) this.lowDirs.set(dir, shortMs);
     else this.lowDirs.delete(dir);
     const disk = { ...space, dir, neededBytes };
     onMeasured?.(dir, disk);

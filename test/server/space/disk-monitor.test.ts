@@ -99,6 +99,21 @@ describe("the disk", () => {
     expect(await lowAt(gibibyte)).toBeUndefined();
   });
 
+  it("is no longer low once it has had the minimum for ten seconds without interruption", async () => {
+    space = { freeBytes: gibibyte, totalBytes: 100 * gibibyte };
+    await start({ dirs: [dir] }).watch(replica);
+    const isLowAt = async (atMs: number, freeBytes: number) => {
+      [nowMs, space] = [atMs, { ...space, freeBytes }];
+      await runChecks();
+      return low !== undefined;
+    };
+    expect(await isLowAt(0, gibibyte - 1)).toBe(true);
+    expect(await isLowAt(9000, gibibyte)).toBe(true);
+    expect(await isLowAt(60_000, gibibyte - 1)).toBe(true);
+    expect(await isLowAt(69_999, gibibyte)).toBe(true);
+    expect(await isLowAt(70_000, gibibyte)).toBe(false);
+  });
+
   it("counts the space that a defragmentation still needs as used", async () => {
     space = { freeBytes: gibibyte + 8 * mebibyte, totalBytes: 100 * gibibyte };
     const [copy, current] = [join(dir, "state-2.db"), join(dir, "state-1.db")];

@@ -2,7 +2,7 @@
  * Decides when a member defragments by itself. A defragmentation returns free pages to the file system. It also repacks: compaction leaves
  * partly filled pages, which count against the quota, and the copy merges them. Only a repack shows how large the live data really is.
  */
-import { copyBytesNeeded, freeBytesMin, resumeBytes } from "./disk-thresholds.js";
+import { copyBytesNeeded, freeBytesMin } from "./disk-thresholds.js";
 import { clearShare, raiseShare } from "./limits.js";
 import type { DefragmentationRule, Usage, WriteMark } from "./sample.js";
 
@@ -136,8 +136,8 @@ function isTight({ disk }: Usage): boolean {
 }
 
 /** The copy must fit. A routine copy also must not make the disk nearly full, unless it already is. A full store refuses writes anyway. */
-function hasSpaceForCopy({ disk, inUseBytes }: Usage, reason: DefragmentationReason): boolean {
+function hasSpaceForCopy({ disk, inUseBytes, isDiskLow }: Usage, reason: DefragmentationReason): boolean {
   if (disk === undefined || disk.totalBytes === 0) return true;
-  const reservedBytes = reason === "full" || disk.freeBytes < resumeBytes(disk) ? 0 : freeBytesMin(disk);
+  const reservedBytes = reason === "full" || isDiskLow || disk.freeBytes < freeBytesMin(disk) ? 0 : freeBytesMin(disk);
   return disk.freeBytes - reservedBytes >= copyBytesNeeded(inUseBytes, disk);
 }

@@ -29,8 +29,8 @@ export function workBytes({ totalBytes }: Pick<DiskSpace, "totalBytes">): number
 }
 
 /**
- * Returns the free space at which a member that was low on space resumes normal operation. The margin above `freeBytesMin` prevents
- * flapping. Removing the ballast alone never raises the free space this high.
+ * Returns the free space at which a member that was low on space resumes normal operation at once. The margin above `freeBytesMin`
+ * prevents flapping. Removing the ballast alone never raises the free space this high.
  */
 export function resumeBytes(space: Pick<DiskSpace, "totalBytes">): number {
   return Math.ceil(freeBytesMin(space) * 1.25);

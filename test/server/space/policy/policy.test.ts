@@ -1,5 +1,4 @@
 /** The promises of the space policy, on a model of a cluster whose stores fragment and whose maintenance takes time. */
-
 import { describe, expect, it } from "vitest";
 import { status, type WireStatus } from "../../../../proto/status.js";
 import type { DelayedWrite } from "../../../../src/server/space/policy/delayed-writes.js";
@@ -267,6 +266,22 @@ describe("with auto-maintenance", () => {
     expect(defragmentation.mayRepack(usage, { revision: 1, writtenBytes: 0 })).toBe(row.repacks);
     defragmentation.due(usage, undefined, 0);
     expect(defragmentation.lacksDiskSpace).toBe(!row.repacks);
+  });
+
+  it.each([
+    { freeShare: 0.9, isDiskLow: false, postpones: false },
+    { freeShare: 1.1, isDiskLow: true, postpones: false },
+    { freeShare: 1.1, isDiskLow: false, postpones: true },
+    { freeShare: 1.9, isDiskLow: false, postpones: false },
+  ])("makes no disk nearly full by a routine defragmentation, unless it already is: %o", (row) => {
+    const model = new Model(slowRepack);
+    const [member] = model.members as [Member];
+    const { defragmentation } = member.policy;
+    const gibibyte = 1024 ** 3;
+    const disk = { totalBytes: 100 * gibibyte, freeBytes: row.freeShare * gibibyte };
+    const sizes = { inUseBytes: gibibyte / 4, allocatedBytes: gibibyte };
+    const reason = defragmentation.due(model.usage(member, { ...sizes, disk, isDiskLow: row.isDiskLow }), undefined, 0);
+    expect([reason, defragmentation.lacksDiskSpace]).toEqual([row.postpones ? undefined : "routine", row.postpones]);
   });
 
   it("lets a learner clear its own alarm", () => {
