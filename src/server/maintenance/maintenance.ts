@@ -32,7 +32,7 @@ export interface MaintenanceOptions {
   readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
   /** See `SpacePolicy.dueHashesMax`. */
-  readonly dueHashesMax: () => number;
+  readonly dueHashesMax: (startBytes: number) => number;
   /** See `WatchHub.needsHistory`. */
   readonly needsHistory: (compactRevision: number) => boolean;
   readonly callbacks: RunnerCallbacks;
@@ -56,6 +56,8 @@ export class Maintenance implements ReplicaMaintenance {
   /** The calls that wait for physical compaction, each with the compact revision at its start. */
   private readonly awaitingCompaction = new Map<() => void, number>();
   private compacting = false;
+  /** The size in use when `compacting` was last set. */
+  private startBytes = 0;
   /** The time at which the current compaction first found rows to delete. */
   private compactingSinceMs: number | undefined;
   /** Number of hash computations in progress. Each computation holds a read transaction open. */
@@ -74,7 +76,7 @@ export class Maintenance implements ReplicaMaintenance {
 
   constructor(options: MaintenanceOptions) {
     this.options = options;
-    this.hashes = new CompactionHashes(options.state, options.dueHashesMax);
+    this.hashes = new CompactionHashes(options.state, () => options.dueHashesMax(this.startBytes));
     this.compactRevision = options.state.reader.compactRevision();
     this.compactedRevision = this.compactRevision;
     // Resume a compaction that a crash interrupted.
@@ -101,6 +103,7 @@ export class Maintenance implements ReplicaMaintenance {
     this.needsAnotherStep = true;
     if (this.compacting || this.options.callbacks.closed) return;
     this.compacting = true;
+    this.startBytes = this.options.state.reader.size().inUseBytes;
     this.startRound();
   }
 

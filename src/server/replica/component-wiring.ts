@@ -177,7 +177,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     upkeep,
     defragmentation,
     needsHistory: options.needsHistory,
-    dueHashesMax: (): number => space.policy.dueHashesMax(reader.size()),
+    dueHashesMax: (startBytes): number => space.policy.dueHashesMax(reader.size(), startBytes),
     callbacks,
     linearizableRead,
     clock,

@@ -1,5 +1,5 @@
 /** Auto-maintenance on an in-memory cluster: the quota, compaction under pressure, the NOSPACE alarm and defragmentation. */
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
@@ -305,20 +305,30 @@ describe("defragmentation", () => {
 
 describe("without auto-maintenance", () => {
   it.each([
-    { writes: 10, hasHash: [true, true, true, true] },
-    { writes: 35, hasHash: [true, false, false, true] },
-  ])("skips the hashes of overlapping compactions only above half of the quota: %o", async ({ writes, hasHash }) => {
-    await start(1, () => ({ autoMaintenance: undefined }));
-    await cluster.settle(writeMany(1n, writes, (n) => `k${n}`));
-    const replica = cluster.replica(1n);
-    const revisions = [2, 3, 4, 5];
-    const compact = (revision: number) =>
-      replica.propose({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
-    await cluster.settle(Promise.all(revisions.map(compact)));
-    await cluster.settle(replica.maintenance.compactionFinished());
-    const hashes = await cluster.settle(Promise.allSettled(revisions.map((at) => replica.maintenance.hashKv(at))));
-    expect(hashes.map((hash) => hash.status === "fulfilled")).toEqual(hasHash);
-  });
+    { values: 1, hasHash: [true, true, true, true] },
+    { values: 7, hasHash: [true, false, false, true] },
+  ])(
+    "skips hashes of overlapping compactions only if writes are filling the quota: %o",
+    async ({ values, hasHash }) => {
+      await start(1, () => ({ autoMaintenance: undefined }));
+      await cluster.settle(writeMany(1n, 35, (n) => `k${n}`));
+      const replica = cluster.replica(1n);
+      const revisions = [2, 3, 4, 5];
+      const compact = (revision: number) =>
+        replica.propose({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
+      // The first hash is held until the other compactions and a write have been applied.
+      const { state } = replica["options"];
+      const hashCompaction = vi.spyOn(state, "hashCompaction").mockImplementation(() => undefined);
+      await cluster.settle(Promise.all(revisions.map(compact)));
+      await cluster.put(1n, "more", value.repeat(values));
+      const held = [...hashCompaction.mock.calls];
+      hashCompaction.mockRestore();
+      for (const call of held) state.hashCompaction(...call);
+      await cluster.settle(replica.maintenance.compactionFinished());
+      const hashes = await cluster.settle(Promise.allSettled(revisions.map((at) => replica.maintenance.hashKv(at))));
+      expect(hashes.map((hash) => hash.status === "fulfilled")).toEqual(hasHash);
+    },
+  );
 
   it("raises the alarm of a member that no client writes to, and after a disarm only once more is put", async () => {
     await start(3, (id) => ({ autoMaintenance: undefined, quotaBackendBytes: id === 3n ? 100 * kibibyte : -1 }));

@@ -97,12 +97,15 @@ export class SpacePolicy {
     return this.isAutomatic ? Math.max(0, inUseBytes - tombstoneBytes) : allocatedBytes;
   }
 
-  /** Returns how many of the latest compactions may retain their history until they are hashed. */
-  dueHashesMax({ inUseBytes }: StateSize): number {
+  /**
+   * Returns how many of the latest compactions may retain their history until they are hashed. `startBytes` was in use when the current
+   * series of overlapping compactions began.
+   */
+  dueHashesMax({ inUseBytes }: StateSize, startBytes: number): number {
     // Writes may be waiting for the compaction, and a hash would delay it by seconds per gigabyte.
     if (this.isAutomatic) return 0;
     // Only a compaction that arrived during another one can be skipped. etcd never has a hash for such a compaction.
-    return inUseBytes > this.limits.quotaBytes / 2 ? 1 : Infinity;
+    return inUseBytes - startBytes > Math.max(0, this.limits.quotaBytes - startBytes) / 3 ? 1 : Infinity;
   }
 
   /** Counts a write against the quota if it fits according to the estimate. */
