@@ -252,9 +252,15 @@ export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metr
 }
 
 /** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
-export function describeLargestPrefixes({ largest }: Facts): string {
+export function describeLargestPrefixes(facts: Facts): string {
+  const { largest } = facts;
   if (largest?.kind !== "known" || largest.value.length === 0) return "";
-  const parts = largest.value.map(({ prefix, bytes }) => `${shortened(prefix)} (about ${humanSize(BigInt(bytes))})`);
+  // The estimates can include versions that are already compacted, so scale them down to what the store holds.
+  const storeBytes = Math.max(0, ...statuses(facts).map(([, { dbSizeInUse }]) => Number(dbSizeInUse))) || Infinity;
+  const scale = Math.min(1, storeBytes / largest.value.reduce((sum, { bytes }) => sum + bytes, 0));
+  const parts = largest.value.map(
+    ({ prefix, bytes }) => `${shortened(prefix)} (about ${humanSize(BigInt(Math.round(scale * bytes)))})`,
+  );
   return ` The largest prefixes, including their history, are ${listed(parts)}; see 'litectl tree --sort history'.`;
 }
 

@@ -29,6 +29,10 @@ import {
 } from "./check-support.js";
 import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./types.js";
 
+const maintainedAdvice =
+  "This size includes history and partly filled pages, which the members reclaim by themselves. Act only if live data is near " +
+  `80 % of the quota. ${deleteKeysAdvice}`;
+
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
     const quota = getQuota(member);
@@ -45,7 +49,7 @@ function spaceLow(facts: Facts): Outcome {
       meaning: `At 100 % ${wait}the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
       ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)
         ? { help: `Run 'litectl defrag --endpoints ${url}' to reclaim ${humanSize(dbSize - dbSizeInUse)}.` }
-        : { help: isMaintained ? deleteKeysAdvice : freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),
+        : { help: isMaintained ? maintainedAdvice : freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),
     };
   });
 }

@@ -440,6 +440,16 @@ describe("the checks", () => {
     });
   });
 
+  it("report no prefixes that are larger than the store", () => {
+    const largest = known([
+      { prefix: "/a/", bytes: 3e9 },
+      { prefix: "/b/", bytes: 1e9 },
+    ]);
+    const [finding] = diagnose(cluster([maintained(1, { dbSizeInUse: 1_800_000_000n })], { largest })).findings;
+    expect(finding?.meaning).toContain("/a/ (about 1.4 GB) and /b/ (about 450 MB)");
+    expect(finding?.help).toContain("the members reclaim by themselves");
+  });
+
   it("each have a test case in this file", () => {
     expect([...new Set(unhealthyCases.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
   });
@@ -674,7 +684,7 @@ describe("the report", () => {
       { prefix: "jobs/", bytes: 24_000_000 },
       { prefix: "my app/", bytes: 1_000 },
     ]);
-    const alone = member(1, { read: unknown("timeout"), status: status(1, { errors }) });
+    const alone = member(1, { read: unknown("timeout"), status: status(1, { errors, dbSizeInUse: 25_000_000n }) });
     const { findings } = diagnose(cluster([alone, silent(2), silent(3, { name: "" })], { largest }));
     const advised = findings.map(({ help }) => help).join("\n");
     expect(advised).toContain("--force-new-cluster");

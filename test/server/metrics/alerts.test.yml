@@ -231,7 +231,7 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
               summary: a uses 90% of its quota
-              description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.
+              description: At 100%, the cluster rejects writes, unless --auto-maintenance frees enough space. Delete keys, compact and defragment, or raise --quota-backend-bytes.
   - name: the backup falls behind and catches up, and a member without a leader is ignored
     interval: 1m
     input_series:

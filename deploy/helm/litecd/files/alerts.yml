@@ -117,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.
+          description: At 100%, the cluster rejects writes, unless --auto-maintenance frees enough space. Delete keys, compact and defragment, or raise --quota-backend-bytes.
 
       - alert: LitecdDiskFillsUp
         expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
