@@ -24,7 +24,7 @@ export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: 
     state.role === "leader"
       ? log.bytesBetween(log.applied, log.lastIndex)
       : log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
-  state.reserveBytes = event.reserveBytes;
+  state.reserveBytes = event.reserveBytes === undefined ? undefined : event.reserveBytes - pendingBytes;
   state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
 }
 

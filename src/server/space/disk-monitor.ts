@@ -102,7 +102,7 @@ export class DiskMonitor {
       const stateFile = replica.limitWals(Math.max(spareBytes / 4, walBytesMin));
       const allowanceBytes =
         lowest === undefined ? Math.min(...disks.map((disk) => allowance(disk, stateFile))) : Number.POSITIVE_INFINITY;
-      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest.usable) }, allowanceBytes);
+      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: allowance(lowest, stateFile) }, allowanceBytes);
       this.intervalMs = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
       if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {

@@ -126,12 +126,12 @@ describe("the disk", () => {
       await runChecks();
     };
     await start({ dirs: [dir, "wal"] }).watch(replica);
-    expect(allowanceBytes).toBe(256 * mebibyte);
+    expect(allowanceBytes).toBe(128 * mebibyte);
     await expectSizes(8, 1);
-    expect([low, allowanceBytes]).toEqual([undefined, 254 * mebibyte]);
+    expect([low, allowanceBytes]).toEqual([undefined, 127 * mebibyte]);
     await expectSizes(8, 6);
     const shortage = { dir, freeBytes: space.freeBytes, neededBytes: 1.25 * gibibyte + 12 * mebibyte };
-    expect(low).toMatchObject({ shortage, reserveBytes: 253 * mebibyte });
+    expect(low).toMatchObject({ shortage, reserveBytes: 126.5 * mebibyte });
   });
 
   it("sets space aside for a checkpoint of the state, but never stops writes for it", async () => {
@@ -145,11 +145,18 @@ describe("the disk", () => {
     }
     expect([low, ...allowances]).toEqual([
       undefined,
-      512 * mebibyte,
       256 * mebibyte,
-      126.5 * mebibyte,
-      126.5 * mebibyte,
+      128 * mebibyte,
+      63.25 * mebibyte,
+      63.25 * mebibyte,
     ]);
+  });
+
+  it("sets space aside for that checkpoint in the reserve of a nearly full disk too", async () => {
+    space = { freeBytes: 808 * mebibyte, totalBytes: 100 * gibibyte };
+    stateFile = { path: join(dir, "state-1.db"), bytes: 400 * mebibyte };
+    await start({ dirs: [dir] }).watch(replica);
+    expect(low?.reserveBytes).toBe(50 * mebibyte);
   });
 
   it("is measured before the member starts, and the fuller of two is reported", async () => {
@@ -158,15 +165,15 @@ describe("the disk", () => {
       totalBytes: 100 * gibibyte,
     });
     await start({ dirs: [dir, "wal"], measure }).watch(replica);
-    expect(low).toMatchObject({ shortage: { dir: "wal" }, reserveBytes: 25 * mebibyte });
+    expect(low).toMatchObject({ shortage: { dir: "wal" }, reserveBytes: 12.5 * mebibyte });
     expect(sampled?.freeBytes).toBe(500 * mebibyte);
   });
 
-  it("limits the entries until the next measurement to a quarter of the free space, unless it cannot be measured", async () => {
+  it("limits the entries until the next measurement to an eighth of the free space, unless it cannot be measured", async () => {
     space = { freeBytes: 2056 * mebibyte, totalBytes: 100 * gibibyte };
     let measure = async () => space;
     await start({ dirs: [dir], measure: () => measure() }).watch(replica);
-    expect([low, allowanceBytes]).toEqual([undefined, 512 * mebibyte]);
+    expect([low, allowanceBytes]).toEqual([undefined, 256 * mebibyte]);
     expect(walBytesMax).toBe(258 * mebibyte);
     measure = () => Promise.reject(Object.assign(new Error("ESTALE"), { errno: -116 }));
     await runChecks();

@@ -2,8 +2,10 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { reserveBytes } from "../../../src/server/space/policy/disk-thresholds.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import {
+  applySlowly,
   InMemoryCluster,
   type InMemoryClusterOptions,
   neverAborted,
@@ -30,8 +32,8 @@ async function start(size: number, options: InMemoryClusterOptions = {}): Promis
   return [leader, second, third];
 }
 
-function fill(id: bigint, reserveBytes = 1_000_000): void {
-  cluster.replica(id).diskMeasured({ shortage: { dir: "/data", freeBytes: 1, neededBytes: 2 }, reserveBytes });
+function fill(id: bigint, reserve = 1_000_000): void {
+  cluster.replica(id).diskMeasured({ shortage: { dir: "/data", freeBytes: 1, neededBytes: 2 }, reserveBytes: reserve });
 }
 
 function empty(id: bigint): void {
@@ -74,6 +76,39 @@ describe("exhausting the write allowance between two disk measurements", () => {
     await cluster.run(100);
     cluster.replica(leader).diskMeasured(undefined, 5000);
     await expect(propose(leader, putCommand("c"))).rejects.toThrow(status.TooManyRequests.message);
+  });
+
+  it.each([1400, 2100, 30_000])("leaves space for the pages of values of %d bytes", async (valueBytes) => {
+    const [leader, follower] = await start(3);
+    const disk = { freeBytes: 2_000_000, totalBytes: 20_000_000 };
+    const { state } = cluster.replica(follower);
+    const before = state.size().allocatedBytes;
+    cluster.replica(follower).diskMeasured(undefined, reserveBytes(disk));
+    for (let n = 0; n * valueBytes < disk.freeBytes / 3; n += 1)
+      await cluster.put(leader, `k${n}`, "x".repeat(valueBytes));
+    await cluster.run(1000);
+    const [stateBytes, logBytes] = [state.size().allocatedBytes - before, valueBytes * cluster.keys(follower).length];
+    expect(logBytes).toBeGreaterThan(disk.freeBytes / 10);
+    // Each page is in a database and in its WAL.
+    expect(2 * (stateBytes + logBytes)).toBeLessThan(disk.freeBytes);
+  });
+
+  it("counts a follower's unapplied entries against its reserve", async () => {
+    const [leader, follower, other] = await start(3);
+    cluster.kill(other);
+    await cluster.run(2000);
+    const release = applySlowly(cluster.instance(follower));
+    await cluster.put(leader, "b", "x".repeat(10_000));
+    await cluster.run(500);
+    const isPausedWith = async (reserve: number): Promise<boolean> => {
+      fill(follower, reserve);
+      await cluster.run(500);
+      return cluster.instance(follower).core.paused;
+    };
+    expect([await isPausedWith(20_000), await isPausedWith(5000)]).toEqual([false, true]);
+    release();
+    await cluster.run(100);
+    expect(await isPausedWith(5000)).toBe(false);
   });
 
   it("makes a leader refuse puts, but not deletes, until the next measurement", async () => {

@@ -41,12 +41,15 @@ export function needsBallastSpace(space: DiskSpace): boolean {
   return space.freeBytes < workBytes(space) / 4;
 }
 
-/** Each entry is written four times: to the Raft log, to the state file, and to the WAL of each database. */
-const copiesOfAnEntry = 4;
+/**
+ * Each entry is written four times: to the Raft log, to the state file, and to the WAL of each database. A row that is slightly larger
+ * than half a page takes a whole page in each.
+ */
+const bytesPerEntryByte = 4 * 2;
 
 /** Returns how many bytes of log entries still fit on the disk, leaving some space for recording votes. */
 export function reserveBytes(space: DiskSpace): number {
-  return Math.max(0, Math.floor((space.freeBytes - workBytes(space) / 8) / copiesOfAnEntry));
+  return Math.max(0, Math.floor((space.freeBytes - workBytes(space) / 8) / bytesPerEntryByte));
 }
 
 /**
