@@ -39,6 +39,8 @@ function maintained(number: number, change: StatusChange = {}, ownQuotaBytes = 2
   return member(number, { status: status(number, change), metrics: metrics(page) });
 }
 
+const spaceLow = (one: MemberFacts) => diagnose(cluster([one])).findings.find(({ name }) => name === "space-low");
+
 function certified(leftDays: number, lifeDays: number): Facts {
   const untilMs = nowMs + leftDays * dayMs;
   const chain = known([{ subject: "etcd", issuedMs: untilMs - lifeDays * dayMs, untilMs }]);
@@ -429,7 +431,6 @@ describe("the checks", () => {
 
   it("report a store at its quota as critical only without auto-maintenance", () => {
     const full = { dbSize: 2_040_000_000n, dbSizeInUse: 2_040_000_000n };
-    const spaceLow = (one: MemberFacts) => diagnose(cluster([one])).findings.find(({ name }) => name === "space-low");
     expect(spaceLow(member(1, { status: status(1, full) }))).toMatchObject({
       level: "critical",
       meaning: "At 100 % the whole cluster refuses writes.",
