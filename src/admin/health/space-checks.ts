@@ -30,8 +30,8 @@ import {
 import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./types.js";
 
 const maintainedAdvice =
-  "This size includes history and partly filled pages, which the members reclaim by themselves. Act only if live data is near " +
-  `80 % of the quota. ${deleteKeysAdvice}`;
+  "This size includes history and partly filled pages, which the members reclaim by themselves. Act if live data is near or " +
+  `above 80 % of the quota. ${deleteKeysAdvice}`;
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {

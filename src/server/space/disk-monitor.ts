@@ -17,6 +17,7 @@ import {
   needsBallastSpace,
   reserveBytes,
   resumeBytes,
+  workBytes,
 } from "./policy/disk-thresholds.js";
 
 interface DiskMonitorOptions {
@@ -57,8 +58,8 @@ export class DiskMonitor {
   private readonly options: DiskMonitorOptions;
   private readonly ended = new AbortController();
   private readonly startedMs: number;
-  /** The directories that are nearly full, each with the last time at which it had less than `freeBytesMin`. */
-  private readonly lowDirs = new Map<string, number>();
+  /** The directories that are nearly full, each with the last time at which it had less than `freeBytesMin` besides a deleted ballast. */
+  private readonly lowDirs = new Map<string, { readonly shortMs: number; readonly ballastBytes: number }>();
   private intervalMs = intervalMs;
   private checking: Promise<void> | undefined;
   private cancelCheck: (() => void) | undefined;
@@ -124,19 +125,21 @@ export class DiskMonitor {
     let space = await measure(dir);
     const wasLow = this.lowDirs.has(dir);
     const [usableBytes, nowMs] = [space.freeBytes - growth, clock.monotonicMs()];
-    const shortMs = usableBytes < freeBytesMin(space) ? nowMs : (this.lowDirs.get(dir) ?? -Infinity);
+    let { shortMs, ballastBytes } = this.lowDirs.get(dir) ?? { shortMs: -Infinity, ballastBytes: 0 };
+    if (usableBytes - ballastBytes < freeBytesMin(space)) shortMs = nowMs;
     const isLow = usableBytes < resumeBytes(space) && nowMs - shortMs < settledMs;
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is nearly full: deleted the ballast (a placeholder file) to free space", { dir });
       // Deleting the ballast must not end the shortage by itself, so report less free space than is needed to resume. The next check
       // decides whether the shortage is over.
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
+      ballastBytes = workBytes(space);
     }
     const neededBytes = growth + (isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space)));
     const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
     if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge the disk", fields);
     if (wasLow && !isLow) logger.info("the disk has enough space again", fields);
-    if (isLow) this.lowDirs.set(dir, shortMs);
+    if (isLow) this.lowDirs.set(dir, { shortMs, ballastBytes });
     else this.lowDirs.delete(dir);
     const disk = { ...space, dir, neededBytes };
     onMeasured?.(dir, disk);

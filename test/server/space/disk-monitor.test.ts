@@ -78,6 +78,12 @@ async function runChecks(): Promise<void> {
   await expect.poll(() => timers).toHaveLength(1);
 }
 
+async function isLowAt(atMs: number, freeBytes: number): Promise<boolean> {
+  [nowMs, space] = [atMs, { ...space, freeBytes }];
+  await runChecks();
+  return low !== undefined;
+}
+
 describe("the disk", () => {
   it("must keep 1 GiB free, or 5% if it is small", () => {
     expect(freeBytesMin({ totalBytes: 1000 * gibibyte })).toBe(gibibyte);
@@ -102,16 +108,19 @@ describe("the disk", () => {
   it("is no longer low once it has had the minimum for ten seconds without interruption", async () => {
     space = { freeBytes: gibibyte, totalBytes: 100 * gibibyte };
     await start({ dirs: [dir] }).watch(replica);
-    const isLowAt = async (atMs: number, freeBytes: number) => {
-      [nowMs, space] = [atMs, { ...space, freeBytes }];
-      await runChecks();
-      return low !== undefined;
-    };
     expect(await isLowAt(0, gibibyte - 1)).toBe(true);
     expect(await isLowAt(9000, gibibyte)).toBe(true);
     expect(await isLowAt(60_000, gibibyte - 1)).toBe(true);
     expect(await isLowAt(69_999, gibibyte)).toBe(true);
     expect(await isLowAt(70_000, gibibyte)).toBe(false);
+  });
+
+  it("stays low if only the deleted ballast has raised it above the minimum", async () => {
+    writeFileSync(join(dir, ballastFile), "");
+    space = { freeBytes: 0, totalBytes: 100 * gibibyte };
+    await start({ dirs: [dir] }).watch(replica);
+    expect(await isLowAt(60_000, gibibyte + 63 * mebibyte)).toBe(true);
+    expect(await isLowAt(70_000, gibibyte + 64 * mebibyte)).toBe(false);
   });
 
   it("counts the space that a defragmentation still needs as used", async () => {
