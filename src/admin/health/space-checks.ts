@@ -27,11 +27,11 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import type { Facts, MemberFacts, Outcome, SkippedCheck } from "./types.js";
+import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./types.js";
 
 const maintainedAdvice =
-  "This size includes history and partly filled pages, which the members reclaim by themselves. Act if live data is near or " +
-  `above 80 % of the quota. ${deleteKeysAdvice}`;
+  "This size includes partly filled pages, which the members reclaim when writes need them. To see the size without them, run " +
+  `'litectl defrag --cluster' and check again. If the warning stays, the quota is tight. ${deleteKeysAdvice}`;
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -60,7 +60,7 @@ function diskFull({ members }: Facts): Outcome {
   const hasSpaceQuorum = withSpace.length * 2 > voters.length;
   return findPerMember(members, (member) => {
     const shortage = getDiskShortage(member);
-    if (shortage === undefined) return undefined;
+    if (shortage === undefined) return isPaused(member) ? catchingUp(member) : undefined;
     const effect = isPaused(member)
       ? "The member is paused: it stores no new writes, and its clients must use other members."
       : "The member is using its last reserve of disk space.";
@@ -76,6 +76,15 @@ function diskFull({ members }: Facts): Outcome {
       help: isPaused(member) ? help + replace : help,
     };
   });
+}
+
+function catchingUp(member: MemberFacts): Finding {
+  return {
+    level: "warning",
+    what: `${memberName(member)} has disk space again, and is catching up`,
+    meaning: "Its clients must use other members until it has applied the writes that it missed while it was paused.",
+    help: "Wait. If the member does not resume, check its log and the leader's log.",
+  };
 }
 
 /** Smaller databases are not worth defragmenting. */

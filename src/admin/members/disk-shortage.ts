@@ -29,12 +29,11 @@ function shortageIn(metrics: Metrics): DiskShortage | undefined {
     .find(({ freeBytes, neededBytes }) => freeBytes < neededBytes);
 }
 
-/** Whether the member has stopped following the Raft log because its disk is nearly full. */
+/** Whether the member serves no writes because its disk is nearly full, or because it is still catching up after that. */
 export function isPaused(member: MemberReports): boolean {
   const { status, metrics } = member;
-  if (getDiskShortage(member) === undefined) return false;
   if (metrics.kind === "known") return metrics.value.sum("litecd_disk_paused") === 1;
-  return status.kind === "known" && status.value.leader === 0n;
+  return status.kind === "known" && status.value.leader === 0n && getDiskShortage(member) !== undefined;
 }
 
 /** Timeout for fetching the metrics. It is short because a user is waiting for the result. */

@@ -65,7 +65,7 @@ export type Components = ReturnType<typeof createComponents>;
 
 export function createComponents(options: ReplicaOptions, retainedLog: RetainedLog, hooks: ReplicaHooks) {
   const { core, identity, bootCount, log, state, peers, firstPeers, clock, random, logger, observer } = options;
-  const { limits, dataDir, files, diskSpace, revisionHistory, onPaused, onRemoved } = options;
+  const { limits, dataDir, files, diskSpace, revisionHistory, onPaused, onRemoved, onFatal } = options;
   const { step, linearizableRead, proposeAsLeader, proposeChange, pauseApplying } = hooks;
   const { clusterId, memberId } = identity;
   const { heartbeatMs, electionMs, requestTimeoutMs } = limits;
@@ -104,7 +104,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     askTimeoutMs: 2 * electionMs,
   });
   const appliedWait = new AppliedWait(core.appliedIndex);
-  const lowDisk = new LowDisk({ core, limits, logger, reads, appliedWait, step, onPaused });
+  const lowDisk = new LowDisk({ core, clock, limits, logger, reads, appliedWait, step, onPaused, onFatal });
 
   // Snapshots, defragmentation and compaction.
   // Receiving a snapshot and defragmenting both write the next state file under the same name, so they must not run at the same time.
@@ -204,7 +204,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     linearizableRead,
     clock,
     logger,
-    onFatal: options.onFatal,
+    onFatal,
   });
 
   // Leases, membership changes, and the peer requests that they serve.

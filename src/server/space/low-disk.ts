@@ -2,15 +2,16 @@
  * Low disk space handling outside the Raft core (see also raft/disk-space.ts). A leader that is low on space transfers leadership. A member
  * that has paused replication fails the requests that it cannot complete. Pausing, resuming and refusing writes are logged.
  */
-import { status } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import type { RaftEvent } from "../raft/types.js";
 import type { AppliedWait } from "../replica/applied-wait.js";
 import type { LinearizableReads } from "../replica/linearizable-reads.js";
 import type { ReplicaOptions } from "../replica/options.js";
 
-export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" | "limits" | "onPaused"> {
-  readonly reads: Pick<LinearizableReads, "failAll">;
+export interface LowDiskOptions
+  extends Pick<ReplicaOptions, "core" | "clock" | "logger" | "limits" | "onPaused" | "onFatal"> {
+  readonly reads: Pick<LinearizableReads, "wait" | "failAll">;
   readonly appliedWait: Pick<AppliedWait, "failAll">;
   readonly step: (event: RaftEvent) => void;
 }
@@ -31,6 +32,7 @@ export class LowDisk {
   private refusedSnapshot: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
   private readonly options: LowDiskOptions;
   private paused = false;
+  private isCatchingUp = false;
   private isRefusingWrites = false;
   private cooldownTicks = 0;
 
@@ -42,8 +44,15 @@ export class LowDisk {
     return this.refusedSnapshot?.shortage ?? this.measured;
   }
 
-  /** Whether this member has paused replication for lack of disk space. */
+  /**
+   * Whether this member has paused for lack of disk space. It stays paused until it has caught up: a write would otherwise wait behind the
+   * missed entries, which may fill the disk again, and its outcome would stay unknown.
+   */
   get isPaused(): boolean {
+    return this.paused || this.lacksSpace;
+  }
+
+  private get lacksSpace(): boolean {
     return this.options.core.paused || this.refusedSnapshot !== undefined;
   }
 
@@ -72,20 +81,45 @@ export class LowDisk {
   }
 
   private updatePaused(): void {
-    const { logger, reads, appliedWait, onPaused } = this.options;
-    if (this.isPaused === this.paused) return;
-    this.paused = this.isPaused;
-    onPaused?.(this.paused);
-    if (!this.paused) {
-      logger.info("resumed replication");
+    const { core, logger, reads, appliedWait, onPaused } = this.options;
+    if (!this.lacksSpace) {
+      // Without a leader, nothing can catch up, and the disk is no longer the reason why requests fail.
+      if (core.leader === undefined) this.resume();
+      else if (this.paused && !this.isCatchingUp) void this.resumeWhenCaughtUp();
       return;
     }
+    // This also ends an attempt to catch up, whose read index would be outdated after another pause.
+    reads.failAll(status.NoLeader);
+    if (this.paused) return;
+    this.paused = true;
+    onPaused?.(true);
     logger.warn("paused replication because the disk is nearly full; clients have to use other members", {
       dir: this.shortage?.dir,
       "free-bytes": this.shortage?.freeBytes,
     });
-    reads.failAll(status.NoLeader);
     appliedWait.failAll(status.Timeout);
+  }
+
+  /** A linearizable read ends when this member has applied everything that was committed before it. */
+  private async resumeWhenCaughtUp(): Promise<void> {
+    const { reads, clock, onFatal } = this.options;
+    this.isCatchingUp = true;
+    try {
+      await reads.wait(clock.monotonicMs());
+      if (!this.lacksSpace) this.resume();
+    } catch (error) {
+      // After a timeout, a leader change or another pause, a later tick tries again.
+      if (!(error instanceof WireError)) onFatal(error);
+    } finally {
+      this.isCatchingUp = false;
+    }
+  }
+
+  private resume(): void {
+    if (!this.paused) return;
+    this.paused = false;
+    this.options.onPaused?.(false);
+    this.options.logger.info("resumed replication");
   }
 
   private updateRefusing(): void {

@@ -61,7 +61,8 @@ const linearizableRead: Check = {
   name: "linearizable_read",
   run: async (health, signal) => {
     const { diskShortage, paused } = health.disk?.() ?? {};
-    if (paused !== true || diskShortage === undefined) return captureFailure(() => health.linearizableRead(signal));
+    if (paused !== true) return captureFailure(() => health.linearizableRead(signal));
+    if (diskShortage === undefined) return "the member is catching up after a pause for lack of disk space";
     return `the member is paused because its disk is nearly full: ${describeShortage(diskShortage)}`;
   },
 };

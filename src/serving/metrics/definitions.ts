@@ -231,7 +231,7 @@ const definitions = {
   applyPendingSeconds: gauge("litecd_apply_pending_seconds", "Age of the entries that are being applied, or 0."),
   diskPaused: gauge(
     "litecd_disk_paused",
-    "Whether this member has paused replication because of low disk space (1) or not (0).",
+    "Whether this member has paused because of low disk space and has not caught up since (1) or not (0).",
   ),
   diskWritesRefused: gauge(
     "litecd_disk_writes_refused",

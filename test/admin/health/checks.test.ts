@@ -246,6 +246,19 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ['critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/a \\"b", 13 MB needed'],
   ],
   [
+    "disk-full",
+    cluster([
+      member(1),
+      member(2),
+      member(3, {
+        read: unknown("etcdserver: no leader"),
+        hash: unknown("it is paused"),
+        metrics: metrics("litecd_disk_paused 1"),
+      }),
+    ]),
+    ["warning disk-full: m3 has disk space again, and is catching up"],
+  ],
+  [
     "space-low",
     withStatus({ dbSize: 1_700_000_000n, dbSizeInUse: 1_600_000_000n }),
     ["warning space-low: m1 uses 85 % of its quota: 1.7 GB of 2.0 GB"],
@@ -448,7 +461,7 @@ describe("the checks", () => {
     ]);
     const [finding] = diagnose(cluster([maintained(1, { dbSizeInUse: 1_800_000_000n })], { largest })).findings;
     expect(finding?.meaning).toContain("/a/ (about 1.4 GB) and /b/ (about 450 MB)");
-    expect(finding?.help).toContain("the members reclaim by themselves");
+    expect(finding?.help).toContain("run 'litectl defrag --cluster' and check again");
   });
 
   it("each have a test case in this file", () => {

@@ -253,16 +253,16 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(await client.deleteRange({ key: Buffer.from("k0") })).toMatchObject({ deleted: 1n });
   });
 
-  it("a member that resumes pauses again if the entries that it missed do not fit", async () => {
+  it("a member stays paused if the entries that it missed do not fit", async () => {
     const { small, ballast } = await start(3);
     rmSync(ballast);
     await pause(small);
     const other = connectTo(cluster?.member(1) ?? small);
     for (let n = 0; n < 30; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
     disk?.release(12 * mebibyte);
-    const pausedAgain = /resumed replication.*paused replication|free up space on this disk/s;
-    await expect.poll(() => small.log, soon).toMatch(pausedAgain);
-    expect(small.log).not.toContain("free up space on this disk");
+    const lowAgain = /has enough space again.*the disk is nearly full|free up space on this disk/s;
+    await expect.poll(() => small.log, soon).toMatch(lowAgain);
+    expect(small.log).not.toMatch(/free up space on this disk|resumed replication/);
 
     disk?.clear();
     await expect.poll(() => httpGet(small, "/readyz"), soon).toMatch(/^200/);

@@ -40,6 +40,10 @@ function empty(id: bigint): void {
   cluster.replica(id).diskMeasured(undefined);
 }
 
+function resumed(id: bigint): Promise<unknown> {
+  return cluster.until(() => cluster.replica(id).hasLeader(), "the member resumes");
+}
+
 function propose(id: bigint, body: CommandBody, withinMs?: number): Promise<unknown> {
   return cluster.settle(cluster.replica(id).propose(body), withinMs);
 }
@@ -140,8 +144,36 @@ describe("one member of three that is low on space", () => {
     expect(cluster.delivered.filter(({ to, kind }) => to === low && kind === "append")).toEqual([]);
     expect(cluster.replica(leader).state.alarms()).toEqual([]);
     empty(low);
-    await cluster.put(low, "b");
+    await resumed(low);
     expect(cluster.keys(low)).toEqual(cluster.keys(leader));
+    await cluster.put(low, "b");
+  });
+
+  it("refuses writes at once until it has caught up, also across another pause", async () => {
+    const [leader, low] = await start(3);
+    fill(low);
+    await cluster.run(300);
+    await putMany(leader);
+    cluster.drops = ({ to, kind }) => to === low && kind === "append";
+    for (const change of [empty, fill, empty]) {
+      change(low);
+      await cluster.run(10_000);
+      await expect(propose(low, putCommand("b"), 10)).rejects.toThrow(noLeader);
+      expect(cluster.instance(low).hub.suspended).toBe(true);
+    }
+    cluster.drops = () => false;
+    await cluster.until(() => !cluster.instance(low).hub.suspended, "the member resumes");
+    expect(cluster.keys(low)).toHaveLength(21);
+  });
+
+  it("no longer reports a pause if it has space but no leader", async () => {
+    const [leader, low, other] = await start(3);
+    fill(low);
+    await cluster.run(300);
+    for (const id of [leader, other]) cluster.kill(id);
+    empty(low);
+    await cluster.until(() => cluster.replica(low).status().paused === false, "the pause ends");
+    expect(cluster.replica(low).hasLeader()).toBe(false);
   });
 
   it("gets no snapshot until there is space", async () => {
@@ -223,6 +255,7 @@ describe("one member of three that is low on space", () => {
     cluster.kill(other);
     await propose(leader, deleteA);
     await expect(propose(leader, putCommand("b"))).rejects.toThrow(noSpace);
+    await resumed(low);
     await expect(propose(low, putCommand("b"))).rejects.toThrow(noSpace);
     await cluster.settle(cluster.replica(low).linearizableRead());
     expect(cluster.keys(low)).toHaveLength(20);
@@ -317,6 +350,7 @@ describe("a cluster in which every disk is low on space", () => {
     cluster.kill(leader);
     const { core } = await cluster.leader();
     const { term } = core;
+    await resumed(second);
     await propose(second, deleteA);
     await cluster.run(10_000);
     expect([core.role, core.term]).toEqual(["leader", term]);

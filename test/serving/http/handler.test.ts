@@ -212,6 +212,11 @@ describe("/livez and /readyz", () => {
     expect((await fetchPath(port, "/readyz")).status).toBe(status);
   });
 
+  it("report a paused member that has disk space again as catching up", async () => {
+    const { port } = await start({ disk: () => ({ paused: true }) });
+    expect((await fetchPath(port, "/readyz")).body).toContain("linearizable_read failed: the member is catching up");
+  });
+
   it("skip excluded checks and ignore unknown names in exclude", async () => {
     const { port } = await start({ linearizableRead: timedOut });
     expect((await fetchPath(port, "/readyz?exclude=linearizable_read&exclude=nonsense&verbose")).body).not.toContain(
