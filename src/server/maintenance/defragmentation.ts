@@ -40,15 +40,19 @@ export interface ExpectedFile {
 
 /** A replaced state file is freed in steps. The free space grows within this time for as long as that continues. */
 const freeingMs = 500;
+/** The freeing starts within `delayMs`, and proceeds at least at this rate. */
+const freeing = { delayMs: 2000, bytesPerMs: 30_000 } as const;
 
 const mebibyte = 1024 * 1024;
 
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
-  /** True once a run has deleted a file, whose space may not be free yet. */
-  private hasDeletedFile = false;
+  /** The time by which the file that the last run deleted should be free. Undefined until a run has started a copy. */
+  private freedMs: number | undefined;
   /** The name of the copy while it is being written. */
   private copyFile: string | undefined;
+  /** Set by the disk monitor if writes should not continue beside a second state file. */
+  isSpaceScarce = false;
 
   constructor(options: DefragmentationOptions) {
     this.options = options;
@@ -56,6 +60,16 @@ export class Defragmentation {
 
   get isRunning(): boolean {
     return this.options.retainedLog.neededAfter !== undefined;
+  }
+
+  /** Whether a second state file makes the disk look fuller than it will be: the copy, or a deleted file that is still being freed. */
+  get holdsSecondFile(): boolean {
+    return this.options.clock.monotonicMs() < (this.freedMs ?? -Infinity);
+  }
+
+  /** Whether work that can wait should wait until this defragmentation has returned its disk space. */
+  get isCramped(): boolean {
+    return this.isSpaceScarce && this.holdsSecondFile;
   }
 
   /** Returns the sizes that the copy and the current file are expected to reach. Empty unless a copy is being written. */
@@ -80,8 +94,10 @@ export class Defragmentation {
     try {
       await this.assertSpace();
       logger.info("starting to defragment", { "size-bytes": before });
-      this.hasDeletedFile = true;
-      const pausedMs = await this.rewrite(nextStateFile(state.file));
+      this.freedMs = Infinity;
+      const pausedMs = await this.rewrite(nextStateFile(state.file)).finally(() => {
+        this.freedMs = clock.monotonicMs() + freeing.delayMs + before / freeing.bytesPerMs;
+      });
       const tookMs = clock.monotonicMs() - startedMs;
       observer?.defragmented(tookMs);
       logger.info("finished defragmenting", {
@@ -109,7 +125,7 @@ export class Defragmentation {
     const { inUseBytes } = state.reader.size();
     const neededBytes = copyBytesNeeded(inUseBytes, space);
     if (space.freeBytes >= neededBytes) return;
-    if (this.hasDeletedFile && space.freeBytes > previousFreeBytes + mebibyte) {
+    if (this.freedMs !== undefined && space.freeBytes > previousFreeBytes + mebibyte) {
       await pause(clock, freeingMs);
       return this.assertSpace(space.freeBytes);
     }

@@ -36,7 +36,7 @@ export interface MaintenanceOptions {
   /** See `WatchHub.needsHistory`. */
   readonly needsHistory: (compactRevision: number) => boolean;
   readonly callbacks: RunnerCallbacks;
-  readonly defragmentation: Pick<Defragmentation, "run">;
+  readonly defragmentation: Pick<Defragmentation, "run" | "isRunning" | "isCramped">;
   readonly observer: ReplicaObserver | undefined;
 }
 
@@ -234,7 +234,9 @@ export class Maintenance implements ReplicaMaintenance {
     if (this.options.callbacks.closed) return;
     this.needsAnotherStep = false;
     const { compactRevision } = this;
-    if (this.waitedMs < watcherWait.msMax && this.options.needsHistory(compactRevision)) {
+    // A copy keeps the WAL from being checkpointed. Deleting rows can rewrite every page, so the WAL would grow as large as the state.
+    const waitsForCopy = this.options.defragmentation.isRunning && this.options.defragmentation.isCramped;
+    if (waitsForCopy || (this.waitedMs < watcherWait.msMax && this.options.needsHistory(compactRevision))) {
       this.waitedMs += watcherWait.pollMs;
       this.options.clock.after(watcherWait.pollMs, () => this.deleteStep());
       return;

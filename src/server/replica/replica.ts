@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
-import type { ExpectedFile } from "../maintenance/defragmentation.js";
+import type { Defragmentation, ExpectedFile } from "../maintenance/defragmentation.js";
 import type { Maintenance } from "../maintenance/maintenance.js";
 import { type Effects, EntriesLost, type MembershipChange, type RoleChange, type SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth/auth-types.js";
@@ -194,7 +194,9 @@ export class LocalReplica implements Replica {
    */
   limitWals(bytesMax: number): ExpectedFile | undefined {
     const { log, state, dataDir } = this.options;
-    this.components.upkeep.isDiskTight = bytesMax < lagWalBytesMin;
+    const { upkeep, defragmentation } = this.components;
+    // During a copy, the WAL retains every version of a page, so frequent merges would take more space than they save.
+    upkeep.isDiskTight = bytesMax < lagWalBytesMin && !defragmentation.isRunning;
     if (this.closed) return undefined;
     log.limitWal(bytesMax);
     if (this.stateWalBytes() <= bytesMax) return undefined;
@@ -202,9 +204,9 @@ export class LocalReplica implements Replica {
     return { path: join(dataDir, state.file), bytes: state.reader.size().allocatedBytes };
   }
 
-  /** Returns the files for which a running defragmentation still needs disk space. */
-  expectedFiles(): readonly ExpectedFile[] {
-    return this.components.defragmentation.expectedFiles();
+  /** The disk space that a defragmentation takes. */
+  get copySpace(): Pick<Defragmentation, "expectedFiles" | "holdsSecondFile" | "isSpaceScarce"> {
+    return this.components.defragmentation;
   }
 
   /** Returns the size of the state's WAL. */

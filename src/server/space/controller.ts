@@ -28,7 +28,7 @@ export interface SpaceOptions
   readonly memberId: bigint;
   readonly state: StateReader;
   readonly maintenance: Pick<Maintenance, "defragment" | "isCompacting" | "compactedRevision">;
-  readonly defragmentation: Pick<Defragmentation, "isRunning">;
+  readonly defragmentation: Pick<Defragmentation, "isRunning" | "holdsSecondFile" | "isCramped">;
   readonly lowDisk: Pick<LowDisk, "isPaused" | "shortage">;
   readonly proposals: Pick<Proposals, "pendingBytes">;
   /** Proposes a command on behalf of the server, from any member. */
@@ -206,6 +206,8 @@ export class SpaceController implements Quota {
       compactedRevision: maintenance.compactedRevision,
       isCompacting: maintenance.isCompacting,
       isDefragmenting: defragmentation.isRunning || this.jobs.has("defragmentation"),
+      holdsSecondFile: defragmentation.holdsSecondFile,
+      isCramped: defragmentation.isCramped && lowDisk.shortage === undefined,
       pendingBytes: proposals.pendingBytes,
       alarms: state.alarms(),
       disk: this.disk,

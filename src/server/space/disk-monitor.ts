@@ -14,6 +14,7 @@ import { diskSpace, dropBallast, lacksBallast, writeBallast } from "./ballast.js
 import {
   type DiskSpace,
   freeBytesMin,
+  freeBytesMinWithCopy,
   needsBallastSpace,
   reserveBytes,
   resumeBytes,
@@ -50,7 +51,7 @@ const ballastAfterMs = 10_000;
  */
 const settledMs = 10_000;
 
-type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "expectedFiles" | "space">;
+type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "stateWalBytes" | "copySpace" | "space">;
 /** `usable` excludes the space that a running defragmentation still needs. */
 type MeasuredDisk = DiskSpace & DiskShortage & { readonly usable: DiskSpace };
 
@@ -92,8 +93,11 @@ export class DiskMonitor {
     const { dirs, reservesSpace, logger, onFatal, measure = diskSpace } = this.options;
     try {
       if (!reservesSpace) return replica.space.diskMeasured(await measure(dirs[0]));
-      const disks = await Promise.all(dirs.map((dir) => this.measure(dir, replica.expectedFiles())));
+      const disks = await Promise.all(dirs.map((dir) => this.measure(dir, replica)));
       if (disks[0] !== undefined) replica.space.diskMeasured(disks[0]);
+      // The state's WAL grows for as long as a copy reads it. It may take half of the room. Other members' writes need the rest.
+      const walBytes = replica.stateWalBytes();
+      replica.copySpace.isSpaceScarce = disks.some(({ usable }) => usable.freeBytes - freeBytesMin(usable) < walBytes);
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a.usable) - reserveBytes(b.usable));
@@ -118,15 +122,16 @@ export class DiskMonitor {
     }
   }
 
-  /** Counts the growth of `expected` files as used. Otherwise they would compete with the member's writes for the last free bytes. */
-  private async measure(dir: string, expected: readonly ExpectedFile[]): Promise<MeasuredDisk> {
+  /** Counts the growth of expected files as used. Otherwise they would compete with the member's writes for the last free bytes. */
+  private async measure(dir: string, { copySpace }: DiskListener): Promise<MeasuredDisk> {
     const { clock, logger, onMeasured, measure = diskSpace } = this.options;
-    const growth = growthBytes(expected.filter(({ path }) => dirname(path) === dir));
+    const growth = growthBytes(copySpace.expectedFiles().filter(({ path }) => dirname(path) === dir));
     let space = await measure(dir);
     const wasLow = this.lowDirs.has(dir);
     const [usableBytes, nowMs] = [space.freeBytes - growth, clock.monotonicMs()];
     let { shortMs, ballastBytes } = this.lowDirs.get(dir) ?? { shortMs: -Infinity, ballastBytes: 0 };
-    if (usableBytes - ballastBytes < freeBytesMin(space)) shortMs = nowMs;
+    const minBytes = !wasLow && copySpace.holdsSecondFile ? freeBytesMinWithCopy(space) : freeBytesMin(space);
+    if (usableBytes - ballastBytes < minBytes) shortMs = nowMs;
     const isLow = usableBytes < resumeBytes(space) && nowMs - shortMs < settledMs;
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is nearly full: deleted the ballast (a placeholder file) to free space", { dir });
@@ -135,7 +140,7 @@ export class DiskMonitor {
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
       ballastBytes = workBytes(space);
     }
-    const neededBytes = growth + (isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space)));
+    const neededBytes = growth + (isLow ? resumeBytes(space) : Math.ceil(minBytes));
     const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
     if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge the disk", fields);
     if (wasLow && !isLow) logger.info("the disk has enough space again", fields);

@@ -306,6 +306,27 @@ describe("defragmentation", () => {
     expect(logged).toEqual([...success, ...success, "failed to defragment"]);
   });
 
+  it("is cramped on a scarce disk from the start of its copy until the old file should be free", async () => {
+    const durable = await start("inline");
+    await write(durable, 10);
+    let nowMs = 0;
+    const cramped: boolean[] = [];
+    const recordAt = (atMs: number): void => {
+      nowMs = atMs;
+      cramped.push(defragmentation.isCramped);
+    };
+    const state = withExportHook(durable, async () => recordAt(60_000));
+    const defragmentation = createDefragmentation(durable, {
+      state,
+      clock: { ...systemClock, monotonicMs: () => nowMs },
+    });
+    defragmentation.isSpaceScarce = true;
+    recordAt(0);
+    await defragmentation.run();
+    for (const atMs of [62_000, 63_000]) recordAt(atMs);
+    expect(cramped).toEqual([false, true, true, false]);
+  });
+
   it("waits for the state file lock, and fails if the member stops in the meantime", async () => {
     const durable = await start("inline");
     const [lock, callbacks] = [new Mutex(), new RunnerCallbacks()];

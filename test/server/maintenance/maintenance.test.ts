@@ -82,12 +82,12 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     ...more,
   };
   return new Maintenance({
-    ...shared,
     source: new SnapshotSource(shared),
     defragmentation: new Defragmentation({
       ...shared,
       retainedLog: new RetainedLog(durable.log, { firstIndex: 1, lastIndex: 0, logBytes: 0 }, 0),
     }),
+    ...shared,
   });
 }
 
@@ -479,6 +479,26 @@ it("leaves compacted changes readable for delayed watchers for 20 s, and then de
   await maintenance.defragment();
   expect(readable).toEqual(Array(200).fill(5));
   expect(read).toThrow(status.Compacted.message);
+});
+
+it("deletes no compacted rows while a copy cramps the disk", async () => {
+  const durable = await start("inline");
+  let polls = 0;
+  const after = (ms: number, run: () => void) => {
+    if (ms === 100) polls += 1;
+    return systemClock.after(0, run);
+  };
+  const defragmentation = { run: async () => undefined, isRunning: false, isCramped: true };
+  const maintenance = createMaintenance(durable, { defragmentation, clock: { ...systemClock, after } });
+  await maintenance.compactionFinished();
+  defragmentation.isRunning = true;
+  maintenance.compactionStarted(await overwrite(durable, 2, 5));
+  // The wait for watchers would have ended after 200 polls.
+  await expect.poll(() => polls, { timeout: 10_000 }).toBeGreaterThan(250);
+  expect(changesLeft(durable)).toBeGreaterThan(4);
+  defragmentation.isRunning = false;
+  await maintenance.compactionFinished();
+  expect(changesLeft(durable)).toBe(1);
 });
 
 it("gives the watchers of each compaction their own time, even if the compactions overlap", async () => {

@@ -272,6 +272,33 @@ describe("defragmentation", () => {
     expect(steps()).toEqual(inOrder(followersThen((await cluster.leader()).id)));
   });
 
+  it("makes writes wait on a scarce disk until the copy's space is back, and lets the key index lag meanwhile", async () => {
+    await start(1);
+    const replica = cluster.replica(1n);
+    const { upkeep } = replica["components"];
+    const isTight: boolean[] = [];
+    const { state } = replica["options"];
+    const exportTo = state.exportTo.bind(state);
+    let copy: (() => void) | undefined;
+    vi.spyOn(state, "exportTo").mockImplementation((...args) => void (copy = () => exportTo(...args)));
+    const defragmented = replica.maintenance.defragment();
+    await cluster.until(() => copy !== undefined, "the copy starts");
+    replica.copySpace.isSpaceScarce = true;
+    replica.limitWals(mebibyte);
+    isTight.push(upkeep.isDiskTight);
+    await cluster.run(200);
+    const written = write(1n, "a", "v");
+    await cluster.run(10_000);
+    expect(cluster.keys(1n)).toEqual([]);
+    copy?.();
+    await cluster.settle(defragmented);
+    replica.limitWals(mebibyte);
+    isTight.push(upkeep.isDiskTight);
+    replica.copySpace.isSpaceScarce = false;
+    await cluster.settle(written, 500);
+    expect([cluster.keys(1n), isTight]).toEqual([["a=v"], [false, true]]);
+  });
+
   it("does not start while another member is defragmenting, even after a leader change", async () => {
     await start(3);
     await fragment();

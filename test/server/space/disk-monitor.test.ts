@@ -24,12 +24,15 @@ let stateFile: { path: string; bytes: number } | undefined;
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
 let allowanceBytes: number | undefined;
 let walBytesMax: number | undefined;
+let walBytes: number;
+const copySpace = { expectedFiles: () => expectedFiles, holdsSecondFile: false, isSpaceScarce: false };
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
   space = { freeBytes: 10 * gibibyte, totalBytes: 100 * gibibyte };
   [nowMs, timers, sampled, low] = [0, [], undefined, undefined];
   [fatal, expectedFiles, stateFile] = [[], [], undefined];
+  [walBytes, copySpace.holdsSecondFile] = [0, false];
 });
 
 afterEach(async () => {
@@ -44,7 +47,8 @@ const replica = {
     walBytesMax = bytesMax;
     return stateFile;
   },
-  expectedFiles: () => expectedFiles,
+  copySpace,
+  stateWalBytes: () => walBytes,
   diskMeasured: (measured: typeof low, allowed?: number) => {
     [low, allowanceBytes] = [measured, allowed];
   },
@@ -82,6 +86,12 @@ async function isLowAt(atMs: number, freeBytes: number): Promise<boolean> {
   [nowMs, space] = [atMs, { ...space, freeBytes }];
   await runChecks();
   return low !== undefined;
+}
+
+async function isScarce(walMebibytes: number): Promise<boolean> {
+  walBytes = walMebibytes * mebibyte;
+  await isLowAt(0, gibibyte + 100 * mebibyte - walBytes);
+  return copySpace.isSpaceScarce;
 }
 
 describe("the disk", () => {
@@ -141,6 +151,27 @@ describe("the disk", () => {
     await expectSizes(8, 6);
     const shortage = { dir, freeBytes: space.freeBytes, neededBytes: 1.25 * gibibyte + 12 * mebibyte };
     expect(low).toMatchObject({ shortage, reserveBytes: 126.5 * mebibyte });
+  });
+
+  it("lends most of the minimum to a defragmentation, until its second file is gone", async () => {
+    await start({ dirs: [dir] }).watch(replica);
+    copySpace.holdsSecondFile = true;
+    expect(await isLowAt(0, 32 * mebibyte)).toBe(false);
+    expect(allowanceBytes).toBe(3 * mebibyte);
+    copySpace.holdsSecondFile = false;
+    expect(await isLowAt(0, gibibyte - 1)).toBe(true);
+  });
+
+  it("becomes low during a defragmentation before it fills up, and then needs the whole minimum", async () => {
+    await start({ dirs: [dir] }).watch(replica);
+    copySpace.holdsSecondFile = true;
+    expect(await isLowAt(0, 32 * mebibyte - 1)).toBe(true);
+    expect(await isLowAt(60_000, gibibyte - 1)).toBe(true);
+  });
+
+  it("has too little room beside a copy once the state's WAL has taken half of the room above the minimum", async () => {
+    await start({ dirs: [dir] }).watch(replica);
+    expect([await isScarce(50), await isScarce(51), await isScarce(0)]).toEqual([false, true, false]);
   });
 
   it("sets space aside for a checkpoint of the state, but never stops writes for it", async () => {

@@ -26,8 +26,6 @@ const pauseFactor = 4;
 const deletedShare = 0.01;
 /** Writes keep waiting after a failed repack, because the next one succeeds more easily without them. After this many failures, they are refused. */
 const failuresMax = 3;
-/** A replaced file is freed in steps, at least at this rate. Until then, the disk looks fuller than it is. */
-const freedBytesPerMs = 30_000;
 /** Repacking a large store takes minutes. Writes wait for `afterMs`, and may then exceed the quota by `share` until the repack ends. */
 const overshoot = { afterMs: 1000, share: 0.1 } as const;
 /** A nearly full store is repacked routinely if it has grown by this share of the quota since the last repack. */
@@ -42,7 +40,6 @@ export class DefragmentationPolicy {
   /** An upper bound for the space that deletes have left since the last repack began. */
   deletedBytes = 0;
   private failures = 0;
-  private freedMs = -Infinity;
   /** The history that was already deleted when the last repack began. */
   private packedRevision = -Infinity;
   /** The lowest usage since the last repack. */
@@ -65,7 +62,7 @@ export class DefragmentationPolicy {
   mayRepack(usage: Usage, mark: WriteMark): boolean {
     const { nowMs, quotaBytes, isCorrupt } = usage;
     const isResting = nowMs < this.notBeforeMs.full && this.deletedBytes < deletedShare * quotaBytes;
-    return this.mayFit(usage) && !isResting && !isCorrupt && this.packedRevision < mark.revision;
+    return mayFit(usage) && !isResting && !isCorrupt && this.packedRevision < mark.revision;
   }
 
   /** `needsRepack` is set if compaction did not free enough space. `floorBytes` is the usage after the last deep compaction. */
@@ -82,7 +79,7 @@ export class DefragmentationPolicy {
     const isWorthwhile = nowMs >= this.notBeforeMs.routine && this.isWorthwhile(usage, floorBytes);
     this.lacksDiskSpace = isWorthwhile
       ? !hasSpaceForCopy(usage, "routine")
-      : usage.alarmed.length > 0 && !this.mayFit(usage);
+      : usage.alarmed.length > 0 && !mayFit(usage);
     this.wantedSinceMs = isWorthwhile && !this.lacksDiskSpace ? (this.wantedSinceMs ?? nowMs) : undefined;
     // New writes reuse free pages, so wait to see whether the pages stay free.
     const dueMs = (this.wantedSinceMs ?? Infinity) + (isTight(usage) ? 0 : this.rule.delayMs);
@@ -97,10 +94,7 @@ export class DefragmentationPolicy {
     this.wantedSinceMs = undefined;
     this.notBeforeMs.full = -Infinity;
     this.failures = isDone ? 0 : this.failures + 1;
-    if (isDone) {
-      [this.packedRevision, this.packedBytes] = [Math.max(before.compactedRevision, 0), after.usedBytes];
-      this.freedMs = after.nowMs + retryMs + before.allocatedBytes / freedBytesPerMs;
-    }
+    if (isDone) [this.packedRevision, this.packedBytes] = [Math.max(before.compactedRevision, 0), after.usedBytes];
     const mark = this.shortage?.mark;
     // A run that began before the mark was compacted has copied history, and says nothing about the live data.
     if (mark === undefined || Math.max(before.compactedRevision, 0) < mark.revision) return;
@@ -115,10 +109,6 @@ export class DefragmentationPolicy {
   /** Must be called when a snapshot has replaced the state. */
   restored(): void {
     [this.packedRevision, this.packedBytes, this.notBeforeMs.full] = [-Infinity, 0, -Infinity];
-  }
-
-  private mayFit(usage: Usage): boolean {
-    return usage.nowMs < this.freedMs || hasSpaceForCopy(usage, "full");
   }
 
   private isWorthwhile(usage: Usage, floorBytes: number): boolean {
@@ -140,4 +130,8 @@ function hasSpaceForCopy({ disk, inUseBytes, isDiskLow }: Usage, reason: Defragm
   if (disk === undefined || disk.totalBytes === 0) return true;
   const reservedBytes = reason === "full" || isDiskLow || disk.freeBytes < freeBytesMin(disk) ? 0 : freeBytesMin(disk);
   return disk.freeBytes - reservedBytes >= copyBytesNeeded(inUseBytes, disk);
+}
+
+function mayFit(usage: Usage): boolean {
+  return usage.holdsSecondFile || hasSpaceForCopy(usage, "full");
 }

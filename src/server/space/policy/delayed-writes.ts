@@ -63,7 +63,7 @@ export class DelayedWrites {
     const { nowMs, usedBytes, quotaBytes, compactedRevision, isCompacting } = usage;
     const result: Release = { verdicts: [], admittedBytes: 0 };
     // Later writes do not overtake a waiting write, or small writes could starve a large one.
-    let isBlocked = false;
+    let isBlocked = usage.isCramped;
     for (const write of this.waiting) {
       const pendingBytes = usage.pendingBytes + result.admittedBytes;
       const isCompacted = Math.max(compactedRevision, 0) >= write.mark.revision;

@@ -29,6 +29,14 @@ export function workBytes({ totalBytes }: Pick<DiskSpace, "totalBytes">): number
 }
 
 /**
+ * Replaces `freeBytesMin` while a defragmentation holds a second state file. That space comes back by itself, so the writes that
+ * cannot wait for it may use most of the minimum.
+ */
+export function freeBytesMinWithCopy(space: Pick<DiskSpace, "totalBytes">): number {
+  return workBytes(space) / 2;
+}
+
+/**
  * Returns the free space at which a member that was low on space resumes normal operation at once. The margin above `freeBytesMin`
  * prevents flapping. Removing the ballast alone never raises the free space this high.
  */

@@ -86,7 +86,8 @@ export class SpacePolicy {
       this.limits = clusterLimits(memberId, quotaBackendBytes, sample);
     }
     const usedBytes = Math.max(0, this.countedBytes(sample, sample.tombstoneBytes) - emptyTablesBytes);
-    this.estimateBytes = usedBytes + (isAutomatic ? sample.pendingBytes : 0);
+    this.estimateBytes = usedBytes;
+    if (isAutomatic) this.estimateBytes += sample.isCramped ? Infinity : sample.pendingBytes;
     const alarmed = sample.alarms.filter(({ type }) => type === "NOSPACE").map((alarm) => alarm.memberId);
     const isCorrupt = sample.alarms.some(({ type }) => type === "CORRUPT");
     return { ...sample, ...this.limits, usedBytes, writtenBytes, alarmed, isCorrupt };
@@ -189,7 +190,9 @@ export class SpacePolicy {
     if (alarm !== undefined && this.needs(alarm, usage)) decisions.alarm = alarm;
     // A learner's size says little about the cluster, because the learner may be far behind.
     if (!usage.voters.includes(memberId)) return decisions;
-    const blockedBytes = delayed.first?.costBytes ?? (isAlarmCause ? 0 : undefined);
+    // Discarding history does not help a write that waits for a defragmentation to return its disk space.
+    const waiting = usage.isCramped ? undefined : delayed.first;
+    const blockedBytes = waiting?.costBytes ?? (isAlarmCause ? 0 : undefined);
     // If the disks are full, writes are refused below the quota. Only a compaction makes the copy of a defragmentation small enough.
     const revision = pressure.due(usage, usage.lacksSpaceQuorum ? Infinity : blockedBytes);
     if (revision !== undefined && !usage.isCorrupt) decisions.compact = { revision, reason: "pressure" };

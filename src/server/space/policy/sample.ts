@@ -57,6 +57,10 @@ export interface SpaceSample extends StateSize {
   readonly tombstoneBytes: number;
   readonly isCompacting: boolean;
   readonly isDefragmenting: boolean;
+  /** Whether the copy of a defragmentation, or the file that it replaced, may still take space on the disk. */
+  readonly holdsSecondFile: boolean;
+  /** Whether that file leaves too little room for more writes on a disk that is not nearly full. Writes then wait for the space. */
+  readonly isCramped: boolean;
   /** The size of the commands that this member has proposed and not yet applied. */
   readonly pendingBytes: number;
   readonly alarms: readonly Alarm[];

@@ -56,6 +56,7 @@ class Model {
   compactRevision = 0;
   repacks = 0;
   failures = 0;
+  isCramped = false;
 
   constructor(setup: Setup, isAutomatic = true) {
     this.setup = setup;
@@ -77,6 +78,8 @@ class Model {
       compactedRevision: member.compacted,
       isCompacting: member.compacted < this.compactRevision,
       isDefragmenting: member.repack !== undefined,
+      holdsSecondFile: member.repack !== undefined,
+      isCramped: this.isCramped,
       pendingBytes: 0,
       alarms: [...this.alarms].map((memberId) => ({ memberId, type: "NOSPACE" })),
       disk: { totalBytes: 100 * quota, freeBytes: 90 * quota },
@@ -246,11 +249,22 @@ describe("with auto-maintenance", () => {
     const [member] = model.members as [Member];
     const { defragmentation } = member.policy;
     const disk = { totalBytes: 100 * quota, freeBytes: 0 };
-    const mayRepack = (nowMs: number) =>
-      defragmentation.mayRepack(model.usage(member, { disk, nowMs }), { revision: 1, writtenBytes: 0 });
-    expect(mayRepack(100)).toBe(false);
-    defragmentation.ended({ before: model.usage(member), after: model.usage(member), isDone: true });
-    expect([mayRepack(1000), mayRepack(5000)]).toEqual([true, false]);
+    const mayRepack = (holdsSecondFile: boolean) =>
+      defragmentation.mayRepack(model.usage(member, { disk, holdsSecondFile }), { revision: 1, writtenBytes: 0 });
+    expect([mayRepack(true), mayRepack(false)]).toEqual([true, false]);
+  });
+
+  it("delays writes below the quota while a copy cramps the disk, and discards no history for them", () => {
+    const model = new Model({ ...slowRepack, liveBytes: 0.1 * quota });
+    model.run(5000, "overwrite");
+    model.isCramped = true;
+    const revisions = model.history.length;
+    model.run(20_000, "overwrite");
+    expect([model.history.length, model.compactRevision, model.repacks]).toEqual([revisions, 0, 0]);
+    model.isCramped = false;
+    model.run(1000, "overwrite");
+    expect(model.history.length).toBeGreaterThan(revisions);
+    expect([...model.refusals]).toEqual([]);
   });
 
   it.each([
@@ -309,6 +323,13 @@ describe("without auto-maintenance", () => {
       for (const { policy } of model.members) expect(policy.delayed.count).toBe(0);
     });
     fc.assert(property, runs);
+  });
+
+  it("admits writes while a copy cramps the disk", () => {
+    const model = new Model({ ...slowRepack, liveBytes: 0.1 * quota }, false);
+    model.isCramped = true;
+    model.run(1000, "overwrite");
+    expect([model.history.length > 1, ...model.refusals]).toEqual([true]);
   });
 
   it("raises the alarm after a snapshot that reaches the quota, once there is a leader", () => {
