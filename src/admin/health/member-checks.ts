@@ -1,7 +1,7 @@
 /** The `doctor` checks of each member's part in the cluster. */
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
-import { isPaused } from "../members/disk-shortage.js";
+import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { silentMessage } from "../members/endpoint-probe.js";
 import { memberName } from "../members/member-name.js";
 import {
@@ -121,11 +121,13 @@ function impactOfLosing(facts: Facts, { isLearner }: MemberFacts): Pick<Finding,
       level: "warning",
       meaning: "The cluster still has a quorum, which shows that the other members can reach this member.",
     };
+  // With a nearly full disk, the cluster may refuse writes.
+  const status = facts.members.some((member) => getDiskShortage(member) !== undefined) ? "is running" : "is available";
   return spare === 0
-    ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
+    ? { level: "critical", meaning: `The cluster ${status}, but loses its quorum if one more member fails.` }
     : {
         level: "warning",
-        meaning: `The cluster is available and can tolerate the loss of ${spare} more of its members.`,
+        meaning: `The cluster ${status} and can tolerate the loss of ${spare} more of its members.`,
       };
 }
 

@@ -29,9 +29,13 @@ import {
 } from "./check-support.js";
 import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./types.js";
 
-const maintainedAdvice =
-  "This size includes partly filled pages, which the members reclaim when writes need them. To see the size without them, run " +
-  `'litectl defrag --cluster' and check again. If the warning stays, the quota is tight. ${deleteKeysAdvice}`;
+function maintainedAdvice(facts: Facts): string {
+  return (
+    "This size includes history and partly filled pages, which the members reclaim when writes need the space. To see the size " +
+    `without them, run ${compactionCommand(facts)}, which discards all history, and 'litectl defrag --cluster'. ` +
+    `If the warning stays, the quota is too small. ${deleteKeysAdvice}`
+  );
+}
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -49,7 +53,10 @@ function spaceLow(facts: Facts): Outcome {
       meaning: `At 100 % ${wait}the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
       ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)
         ? { help: `Run 'litectl defrag --endpoints ${url}' to reclaim ${humanSize(dbSize - dbSizeInUse)}.` }
-        : { help: isMaintained ? maintainedAdvice : freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),
+        : {
+            help: isMaintained ? maintainedAdvice(facts) : freeSpaceAdvice(facts),
+            helpWithoutQuorum: restoreQuorumAdvice,
+          }),
     };
   });
 }
@@ -58,6 +65,9 @@ function diskFull({ members }: Facts): Outcome {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const withSpace = voters.filter((voter) => isResponding(voter) && getDiskShortage(voter) === undefined);
   const hasSpaceQuorum = withSpace.length * 2 > voters.length;
+  const down = voters.filter((voter) => !isResponding(voter));
+  const needsDown = !hasSpaceQuorum && (withSpace.length + down.length) * 2 > voters.length;
+  const restart = needsDown ? ` Restarting ${down.map(memberName).join(" and ")} also restores writes.` : "";
   return findPerMember(members, (member) => {
     const shortage = getDiskShortage(member);
     if (shortage === undefined) return isPaused(member) ? catchingUp(member) : undefined;
@@ -73,7 +83,7 @@ function diskFull({ members }: Facts): Outcome {
       level: member.isLearner ? "warning" : "critical",
       what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
       meaning: hasSpaceQuorum || isPaused(member) ? effect : effect + refusal,
-      help: isPaused(member) ? help + replace : help,
+      help: isPaused(member) ? help + replace : help + restart,
     };
   });
 }

@@ -43,7 +43,7 @@ export class DefragmentationOrder {
   /** Called while this member does not wait to defragment. */
   reset(lacksDiskSpace: boolean): void {
     this.attemptIndex = undefined;
-    this.logObstacle(lacksDiskSpace ? "the disk has too little free space for a copy of the data" : undefined);
+    this.logObstacle(lacksDiskSpace ? "a copy of the data would leave too little free disk space" : undefined);
   }
 
   /** Runs `defragment` unless this member has to wait. The first attempt only records the commit index. */

@@ -4,6 +4,7 @@ import { describe, expect, it } from "vitest";
 import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/types.js";
 import { silentMessage } from "../../../src/admin/members/endpoint-probe.js";
+import { formatShortage } from "../../../src/base/files/disk-shortage.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
 import {
   backedUp,
@@ -461,7 +462,18 @@ describe("the checks", () => {
     ]);
     const [finding] = diagnose(cluster([maintained(1, { dbSizeInUse: 1_800_000_000n })], { largest })).findings;
     expect(finding?.meaning).toContain("/a/ (about 1.4 GB) and /b/ (about 450 MB)");
-    expect(finding?.help).toContain("run 'litectl defrag --cluster' and check again");
+    expect(finding?.help).toMatch(/run 'litectl compaction \d+', which discards all history, and 'litectl defrag/);
+  });
+
+  it("do not call a cluster available that refuses writes for a full disk, and name the member that would help", () => {
+    const full = metrics('litecd_disk_free_bytes{dir="/d"} 7\nlitecd_disk_needed_bytes{dir="/d"} 13');
+    const errors = [formatShortage({ dir: "/d", freeBytes: 7, neededBytes: 13 })];
+    const { findings } = diagnose(
+      cluster([member(1), member(2, { status: status(2, { errors }), metrics: full }), silent(3)]),
+    );
+    const text = findings.map(({ meaning, help }) => `${meaning} ${help}`).join("\n");
+    expect(text).toMatch(/refuses writes that add data\..* Restarting m3 also restores writes\./);
+    expect(text).not.toContain("is available");
   });
 
   it("each have a test case in this file", () => {

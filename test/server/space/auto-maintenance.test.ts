@@ -325,7 +325,7 @@ describe("defragmentation", () => {
     await cluster.until(() => steps().length === 4, "two members have defragmented");
     await cluster.run(5000);
     expect(log.filter((line) => /^1 .*defragment/.test(line))).toEqual([
-      "1 postponed defragmentation: the disk has too little free space for a copy of the data",
+      "1 postponed defragmentation: a copy of the data would leave too little free disk space",
     ]);
   });
 });
