@@ -6,6 +6,14 @@ import { categories, type Subcommand, subcommands } from "./command-line/subcomm
 import { aligned, flagLines, listedFlags, maxLineWidth, usageLines, wrapParagraphs } from "./output/help-text.js";
 import { writeError, writeOut } from "./terminal/streams.js";
 
+const firstCommands: readonly (readonly [string, string])[] = [
+  ["litectl put /app/greeting hello", "Store a key"],
+  ["litectl get /app/ --prefix", "Read keys"],
+  ["litectl watch /app/ --prefix", "Follow their changes"],
+  ["litectl doctor", "Check the cluster"],
+  ["litectl console", "Open the web console"],
+];
+
 export class LitectlHelp extends Help {
   /** With the option `sendToStderr`, prints the short help that follows an error, without the description and examples. */
   override async showCommandHelp(command: Command.Loadable): Promise<void> {
@@ -35,7 +43,8 @@ export class LitectlHelp extends Help {
         all.filter(({ category }) => category === key),
       ),
     );
-    await writeOut(overview([], "A client for etcd and litecd servers.", lists));
+    const start = `To get started:\n${aligned(firstCommands, maxLineWidth("stdout"))}`;
+    await writeOut(overview([], "A client for etcd and litecd servers.", [start, ...lists]));
   }
 
   protected override async showTopicHelp({ name, description = "" }: Topic): Promise<void> {

@@ -11,7 +11,8 @@ void main(process.argv.slice(2));
 
 async function main(argv: readonly string[]): Promise<void> {
   // Fast path: scripts often check the version, so load nothing else.
-  if (argv.length === 1 && argv[0] === "version") return void process.stdout.write(versionText());
+  if (argv.length === 1 && (argv[0] === "version" || argv[0] === "--version"))
+    return void process.stdout.write(versionText());
   // This timer keeps the process alive while a command waits only for an `unref`ed handle, such as a backoff timer. `process.exit` below
   // ends the process.
   setInterval(() => {}, 2 ** 31 - 1);

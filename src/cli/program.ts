@@ -10,6 +10,7 @@ import { InputError } from "../base/go/go-formats.js";
 import { packageFolder } from "../base/package-folder.js";
 import { exactArguments } from "../base/raw-arguments.js";
 import { parseCommandLine, programName, resolveCommand, topicFlags } from "./command-line/etcdctl-grammar.js";
+import { versionFlags } from "./command-line/flags.js";
 import { subcommands } from "./command-line/subcommands.js";
 import { asFailure, ExitCode, quietFailure } from "./failure.js";
 import { isStderrInteractive, writeError } from "./terminal/streams.js";
@@ -44,10 +45,9 @@ export async function runCommandLine(config: Config, words: readonly string[]): 
     const { path, words: rest, unknown } = resolveCommand(config, argv);
     const id = path.join(":");
     if (config.findCommand(id) !== undefined) await config.runCommand(id, [...rest]);
-    else {
-      if (unknown === undefined || programName(path) === undefined) await checkTopicFlags(config, path, rest);
-      await showHelp(config, path, unknown);
-    }
+    else if (unknown !== undefined && programName(path) !== undefined) await showHelp(config, path, unknown);
+    else if (await wantsVersion(config, path, rest)) await config.runCommand([...path, "version"].join(":"), []);
+    else await showHelp(config, path, unknown);
     return ExitCode.Success;
   } catch (error) {
     return printFailure(config, firstError(error), argv);
@@ -74,9 +74,13 @@ export async function showHelp(config: Config, path: readonly string[], unknown?
   if (programName(path) !== undefined) throw quietFailure(ExitCode.Error);
 }
 
-async function checkTopicFlags(config: Config, path: readonly string[], words: readonly string[]): Promise<void> {
+/** Checks the flags after a topic. `--version` is among them if the topic has a `version` command. */
+async function wantsVersion(config: Config, path: readonly string[], words: readonly string[]): Promise<boolean> {
+  const hasVersion = config.findCommand([...path, "version"].join(":")) !== undefined;
   try {
-    await parseCommandLine(words, topicFlags(path));
+    const { given, args } = await parseCommandLine(words, { ...topicFlags(path), ...(hasVersion ? versionFlags : {}) });
+    if (given.has("version") && args.length > 0) throw new InputError("--version takes no command or argument");
+    return given.get("version") === true;
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
     const names = subcommands(config, path).map(({ name }) => name);

@@ -28,6 +28,24 @@ describe("a usage error", () => {
 });
 
 describe("help", () => {
+  it("suggests a manual page for a typo", async () => {
+    expect((await litectl(["man", "snapshot", "sav"])).stderr).toContain("(did you mean 'snapshot save'?)");
+  });
+
+  it("opens with five first commands, and groups those for transfers and for backups", async () => {
+    const sections = (await litectl(["--help"])).stdout.split("\n\n");
+    const lines = (title: string) =>
+      sections
+        .find((text) => text.startsWith(title))
+        ?.split("\n")
+        .slice(1) ?? [];
+    const names = (title: string, at = 0) => lines(title).map((line) => line.trim().split(" ")[at]);
+    expect(sections[2]).toMatch(/^To get started:/);
+    expect(names("To get started", 1)).toEqual(["put", "get", "watch", "doctor", "console"]);
+    expect(names("Import and export")).toEqual(["apply", "diff", "export", "import", "make-mirror"]);
+    expect(names("Backup")).toEqual(["backup", "snapshot"]);
+  });
+
   it.each([[[]], [["help"]], [["--help"]]])("%j lists all commands", async (argv) => {
     const { exitCode, stdout, stderr } = await litectl(argv);
     expect([exitCode, stderr]).toEqual([0, ""]);
@@ -80,8 +98,16 @@ describe("version", () => {
     expect(stdout).toMatch(/^etcdctl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+\nAPI version: 3\.7\n$/);
   });
 
-  it("is not available as a flag", async () => {
-    await expect(litectl(["--version"])).resolves.toMatchObject({ exitCode: 1 });
+  it.each([
+    ["--version", "version"],
+    ["--hex --version", "version"],
+    ["utl --version", "utl version"],
+  ])("'%s' prints the same as '%s'", async (line, command) => {
+    expect(await litectl(line.split(" "))).toEqual(await litectl(command.split(" ")));
+  });
+
+  it.each(["--version get", "get k --version", "member --version"])("refuses '%s'", async (line) => {
+    await expect(litectl(line.split(" "))).resolves.toMatchObject({ exitCode: 1, stdout: "" });
   });
 });
 

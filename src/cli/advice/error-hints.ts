@@ -56,7 +56,10 @@ const usage: readonly Remedy[] = [
   ],
   [/^flag needs an argument: (.*)$/s, ([, flag]) => `Give a value after ${flag}.`],
   [/missing unit in duration "(.*)"$/s, ([, number]) => `Add a unit, such as ${number}s or ${number}m.`],
-  [/invalid duration ".*"$/s, "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  [
+    /^bad flag syntax: /,
+    "A flag starts with one or two dashes. To pass this word as a key or value, put -- before it.",
+  ],
   [
     /^txn input ended in the (.*)$/,
     ([, section]) =>
@@ -64,11 +67,37 @@ const usage: readonly Remedy[] = [
       "The format is: compares, a blank line, success requests, a blank line, and then any failure requests.",
   ],
   [/unknown unit "d" in duration/, "As in etcdctl, this flag does not accept days: write 24h instead of 1d."],
+  [/time: (?:invalid|unknown unit ".*" in) duration ".*"$/s, "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  [/^bad TTL \(strconv/, "The TTL is a whole number of seconds, such as 60, and at most 9000000000."],
+  [/^invalid argument .* flag: strconv.*: value out of range$/s, "The number does not fit in 64 bits."],
+  [/^invalid argument .* flag: strconv.ParseInt: /s, "The value must be an integer, such as 10 or 0x0a."],
+  [/^invalid argument .* flag: strconv.ParseUint: /s, "The value must be an integer of 0 or more, such as 10 or 0x0a."],
+  [/^invalid argument .* flag: strconv.ParseBool: /s, "The value must be true or false."],
   [
-    /^invalid argument .* for ".*" flag: strconv.Parse(?:Int|Uint): /s,
-    "The value must be an integer, such as 10 or 0x0a.",
+    /^invalid argument .* flag: parse error on line /s,
+    'The value is a comma-separated list. Put an item with a comma or a quote in double quotes, and write the quote as "".',
   ],
-  [/^invalid argument .* for ".*" flag: strconv.ParseBool: /s, "The value must be true or false."],
+  [
+    /^strconv.ParseInt: /,
+    `The argument must be a revision number. To see the current one ("Revision"), run: litectl endpoint status -w fields`,
+  ],
+  [
+    /^(?:parse ".*": |URL (?:scheme|address|must not) )/s,
+    "A peer URL has a scheme, a host and a port, such as http://10.0.0.4:2380.",
+  ],
+  [
+    /^(?:malformed comparison|invalid txn compare request): /,
+    'A compare has a target (create, mod, ver, val or lease), a quoted key, =, !=, < or >, and a quoted value: mod("key") > "0"',
+  ],
+  [/^invalid txn request: /, "A request is put, get or del with its arguments and flags, such as: put key value"],
+  [
+    /^invalid syntax$/,
+    "A word in double quotes has an invalid escape. Write a backslash as \\\\, or use single quotes.",
+  ],
+  [
+    /^failed to parse target version|wrong downgrade target version format$/,
+    "Give the version as two numbers, such as 3.6.",
+  ],
   [
     /^conflicting environment variable .* (ETCDCTL_(\S+))$/,
     ([, variable, name = ""]) =>
@@ -92,7 +121,10 @@ const usage: readonly Remedy[] = [
     ([, typed = ""]) => choiceHint("the permission", typed, ["read", "write", "readwrite"]),
   ],
   [/bad lease ID/, "Lease IDs are hexadecimal, as printed by 'litectl lease list'."],
-  [/bad member ID/, "Give a member's hexadecimal ID or its name. To see both, run: litectl member list"],
+  [
+    /bad member ID|^strconv.ParseUint: /,
+    "Give a member's hexadecimal ID or its name. To see both, run: litectl member list",
+  ],
   [/--count-only is only for/, "Add -w fields, which prints the count."],
   [/^print-value-only is only for/, "Remove either -w or --print-value-only."],
 ];

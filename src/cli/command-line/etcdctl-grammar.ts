@@ -28,6 +28,7 @@ export async function parseCommandLine(words: readonly string[], flags: FlagTabl
     // An invalid value takes precedence over a syntax error, which can only come later on the line.
     for (const [name, text] of occurrences) {
       const flag = flags[name] as Flag;
+      assertPrefixHasValue(name, text, { words, flags });
       const value = await parseValue(flag, text).catch((error: unknown) => {
         throw error instanceof InputError ? invalidFlagValue({ name, flag, text }, error) : error;
       });
@@ -35,6 +36,18 @@ export async function parseCommandLine(words: readonly string[], flags: FlagTabl
       given.set(name, typeof before === "object" ? before.concat(value as readonly string[]) : value);
     }
   }
+}
+
+/**
+ * `--prefix` is a switch in other commands. Used like that, it would take the next flag as the prefix: `apply --prefix --prune` would write
+ * keys below "--prune". Such a prefix must be joined with "=".
+ */
+function assertPrefixHasValue(name: string, text: string, line: { words: readonly string[]; flags: FlagTable }): void {
+  const { words, flags } = line;
+  if (name !== "prefix" || !words.some((word, at) => word === "--prefix" && words[at + 1] === text)) return;
+  const [written] = text.split("=");
+  const isFlag = Object.entries(flags).some(([long, { char }]) => written === `--${long}` || text === `-${char}`);
+  if (isFlag || text === "--help" || text === "-h") throw new InputError("flag needs an argument: --prefix");
 }
 
 /** Parses one occurrence of a flag. Throws InputError. */
@@ -127,7 +140,7 @@ function expand(config: Config, path: readonly string[], typed: string): string 
   return candidates.length === 1 ? candidates[0] : undefined;
 }
 
-/** Whether a subcommand of the topic at `path` takes precedence in abbreviations and is suggested for typos. */
+/** Whether a subcommand of the topic at `path` takes precedence in abbreviations, and is suggested for typos in scripts. */
 export function isPrimary(path: readonly string[], name: string): boolean {
   return path.length > 0 || primaryCommands.has(name);
 }

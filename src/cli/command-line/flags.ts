@@ -135,6 +135,9 @@ export const connectionFlags: readonly string[] = [
   Object.keys(contextFlags),
 ].flat();
 
+/** Accepted instead of a command. etcdctl has only the `version` command. */
+export const versionFlags = { version: Flags.boolean({ summary: "print the version" }) };
+
 /** The flags of all `endpoint` commands. */
 export const endpointFlags = withVariables({
   cluster: Flags.boolean({ summary: "use every member in the cluster's member list" }),

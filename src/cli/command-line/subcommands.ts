@@ -4,7 +4,9 @@ import type { Config } from "@oclif/core/interfaces";
 /** The headings of the root help, by the `category` of a command or topic. */
 export const categories = {
   keyValue: "Key-value commands",
+  transfer: "Import and export commands",
   cluster: "Cluster maintenance commands",
+  backup: "Backup commands",
   concurrency: "Concurrency commands",
   auth: "Authentication commands",
   utility: "Utility commands",

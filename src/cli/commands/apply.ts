@@ -24,7 +24,7 @@ export default class Apply extends BaseCommand<typeof Apply> {
     'delete. The last line is {created, changed, deleted, unchanged, kept, transactions}, with "dry_run", or with\n' +
     '"revision" and "undo" if anything was written.';
   static override usage = "apply [options] -f <path>";
-  static override category = "keyValue";
+  static override category = "transfer";
   static override examples = [
     "litectl apply -f config.yaml --prefix /config/ --dry-run",
     "litectl apply -f config.yaml --prefix /config/ --prune --yes",

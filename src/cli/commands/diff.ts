@@ -33,6 +33,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     '--values adds a line diff below each key: "-" lines are from the source, and "+" lines are from the destination. JSON is\n' +
     "indented, and a binary value is described. With -w json, --values adds {source_value, dest_value} in base64,\n" +
     "{source_value_text, dest_value_text} for readable values, and {diff}.";
+  static override category = "transfer";
   static override isDestructive = false;
   static override examples = [
     "litectl diff --endpoints 10.0.0.7:2379 127.0.0.1:2379",

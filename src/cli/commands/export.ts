@@ -24,6 +24,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
     "object. The last line is a hash of the other lines, so that 'import' can detect edits.\n\n" +
     "The formats yaml, json, env and dir are for 'apply'. Their names are relative to --prefix, and keys with a lease are\n" +
     "left out. dir writes one file per key to a new or empty folder. If a format cannot hold a key, the export fails.";
+  static override category = "transfer";
   static override isDestructive = false;
   static override examples = [
     "litectl export backup.jsonl",

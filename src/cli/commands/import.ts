@@ -23,6 +23,7 @@ export default class Import extends BaseCommand<typeof Import> {
     "YAML, JSON, TOML, .env, CSV and folders are read as by 'apply', and their keys are placed below --prefix.\n\n" +
     '-w json counts keys as "written" (new), "unchanged", "replaced", "kept" (skipped by --existing) or "expired" (lease\n' +
     'expired). It also counts "auth" (users and roles) and "leases". With --dry-run, the counts show what would happen.';
+  static override category = "transfer";
   static override examples = [
     "litectl import --dry-run backup.jsonl",
     "litectl export --endpoints 10.0.0.7:2379 --prefix /config/ | litectl import --dest-prefix /copy/ --prefix /config/",

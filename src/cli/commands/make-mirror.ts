@@ -36,6 +36,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     '--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. "endpoints"\n' +
     'is the destination. "written" includes replaced and unchanged keys. With --rev, "deleted" counts the keys deleted at\n' +
     "the source since that revision.";
+  static override category = "transfer";
   static override isDestructive = false;
   static override examples = [
     "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",

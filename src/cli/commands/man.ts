@@ -10,6 +10,7 @@ import { openFailure } from "../../base/go/system-errors.js";
 import { packageFolder } from "../../base/package-folder.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { withSignalsIgnored } from "../../base/signals.js";
+import { closestMatch } from "../../base/text/did-you-mean.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { runCommand } from "../terminal/run-command.js";
@@ -28,17 +29,21 @@ export default class Man extends BaseCommand<typeof Man> {
 
   protected async execute({ args, flags: { to } }: Call<typeof Man>): Promise<void> {
     const pages = join(packageFolder(), "man");
-    if (to === "") return show(pages, args);
+    const known = this.config.topics.map(({ name }) => name.replaceAll(":", " "));
+    if (to === "") return show(pages, args, known);
     if (args.length > 0)
       throw badArguments("--to installs all manual pages, so it cannot be combined with a command name");
     await install(pages, utf8Path(to));
   }
 }
 
-async function show(pages: string, words: readonly string[]): Promise<void> {
+async function show(pages: string, words: readonly string[], known: readonly string[]): Promise<void> {
   const page = words.length === 1 && words[0] === "litecd" ? "litecd.8" : `${["litectl", ...words].join("-")}.1`;
   if (!(await readdir(pages)).includes(page)) {
-    throw badArguments(`no manual page for '${words.join(" ")}': list the commands with 'litectl help'`);
+    const typed = words.join(" ");
+    const closest = closestMatch(typed, [...known, "litecd"]);
+    const suggestion = closest === undefined ? "" : ` (did you mean '${closest}'?)`;
+    throw badArguments(`no manual page for '${typed}': list the commands with 'litectl help'${suggestion}`);
   }
   // Copy the page to a temporary file. The page may be embedded in the standalone binary, where `man` cannot read it.
   const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));

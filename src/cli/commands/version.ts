@@ -5,6 +5,9 @@ import { versionText } from "../version.js";
 
 export default class Version extends BaseCommand<typeof Version> {
   static override summary = "Prints the version of etcdctl";
+  static override description =
+    'Prints the etcdctl version that litectl is compatible with. litectl\'s own version follows after the "+".';
+  static override examples = ["litectl version", "litectl --version"];
 
   protected async execute(): Promise<void> {
     await writeOut(versionText());

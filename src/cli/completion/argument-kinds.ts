@@ -41,12 +41,14 @@ function cluster(source: Source): WordKind {
 /** How to complete each argument, keyed by its name in `static args`. */
 const argumentKinds: Readonly<Record<string, WordKind>> = {
   directory: directories,
+  "election-name": cluster("keys"),
   endkey: cluster("keys"),
   "exec-command": files,
   filename: files,
   from: cluster("keys"),
   key: cluster("keys"),
   leaseID: cluster("leases"),
+  lockname: cluster("keys"),
   memberID: cluster("members"),
   context: { kind: "contexts" },
   pattern: cluster("keys"),
@@ -97,6 +99,8 @@ export function valueKind(command: string, flag: string, isBoolean: boolean): Wo
   if (isBoolean) return words("true", "false");
   if (/(?:^|-)(?:cert|key|cacert)$/u.test(flag)) return files;
   if (flag === "from" && command.startsWith("context ")) return files;
+  // `check` needs a prefix without keys.
+  if (/^(?:dest-)?prefix$/u.test(flag) && !command.startsWith("check ")) return cluster("keys");
   if (flag === "format") return words(...(command === "export" ? exportFormats : inputFormats));
   return valueKinds[flag] ?? nothing;
 }

@@ -84,7 +84,10 @@ async function completeAt(config: Config, found: ResolvedLine, position: CursorP
       return startingWith(found.line.partial, flagCandidates(found.table));
     case "value": {
       const kind = valueKind(found.path.join(" "), position.flag, found.table[position.flag]?.type === "boolean");
-      const { candidates, ...rest } = await completeWord(kind, found, position.partial);
+      // The flag still lacks its value, so the line would not parse with it.
+      const before = position.lead === "" ? found.line.before.slice(0, -1) : found.line.before;
+      const line = { ...found.line, before };
+      const { candidates, ...rest } = await completeWord(kind, { ...found, line }, position.partial);
       return { candidates: candidates.map(({ word, note }) => ({ word: position.lead + word, note })), ...rest };
     }
     case "argument":

@@ -13,7 +13,8 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   if (program === undefined) return hintUnknownCommand(config, { path, parent: path, word });
   // Scripts get etcdctl's exact text.
   const familiar = isStderrInteractive() && id === "" ? familiarNames.get(word) : undefined;
-  const known = subcommands(config, path).flatMap(({ name }) => (isPrimary(path, name) ? [name] : []));
+  const names = subcommands(config, path).map(({ name }) => name);
+  const known = isStderrInteractive() ? names : names.filter((name) => isPrimary(path, name));
   const similar = familiar === undefined ? suggestions(word, known) : [familiar];
   const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
   const typedName = isStderrInteractive() ? ["litectl", ...path].join(" ") : program;

@@ -11,7 +11,7 @@ import { type FailedCommand, findHint, tlsAdvice } from "../../../src/cli/advice
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { useStallFreeClock, waitedOutMs } from "../../support/timing.js";
 import { type Captured, litectl } from "../captured.js";
-import { commands } from "../oclif-config.js";
+import { commands, config } from "../oclif-config.js";
 
 let server: TestServer;
 let secure: TestServer;
@@ -100,6 +100,20 @@ const usage: readonly Row[] = [
   ["get k --hex=maybe", "invalid syntax", "The value must be true or false."],
   ["get k --command-timeout=5", 'missing unit in duration "5"', "Add a unit, such as 5s or 5m."],
   ["get k --command-timeout=x", 'invalid duration "x"', "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  ["get k --command-timeout=5x", 'unknown unit "x" in duration "5x"', "A duration is a number with a unit"],
+  ["get k --command-timeout=1d", 'unknown unit "d" in duration "1d"', "write 24h instead of 1d"],
+  ["get k --limit=99999999999999999999", "value out of range", "The number does not fit in 64 bits."],
+  ["console --port=-1", "strconv.ParseUint", "The value must be an integer of 0 or more"],
+  ['get k --endpoints=a"b', 'bare " in non-quoted-field', "The value is a comma-separated list."],
+  ["get k ---x", "Error: bad flag syntax: ---x", "A flag starts with one or two dashes."],
+  ["get --prefix=/a/", "strconv.ParseBool", "the prefix is an argument:\n    litectl get --prefix /a/\n"],
+  ["export /a/ --prefix", "flag needs an argument: --prefix", "as its value:\n    litectl export --prefix=/a/\n"],
+  ["lease grant 1.5", "Error: bad TTL", "The TTL is a whole number of seconds"],
+  ["compaction x", "Error: strconv.ParseInt", "The argument must be a revision number."],
+  ["move-leader x", "Error: strconv.ParseUint", "Give a member's hexadecimal ID or its name"],
+  ["member add m --peer-urls=10.0.0.1:2380", "cannot contain colon", "A peer URL has a scheme, a host and a port"],
+  ["member add m --peer-urls=host", "URL scheme must be", "A peer URL has a scheme, a host and a port"],
+  ["downgrade validate x", "wrong downgrade target version format", "Give the version as two numbers"],
   ["get k -w jsno", "Error: unsupported output format", "Did you mean json? --write-out must be simple, fields, json,"],
   ["put k v -w table", "Error: table not supported as output format", "Use -w json, which works with every command"],
   ["get k --order=asc", "Error: bad sort order asc", "Did you mean ASCEND? --order must be ASCEND or DESCEND."],
@@ -222,6 +236,25 @@ describe("on a terminal", () => {
     expect(stdout).toBe("");
     expect(stderr.indexOf(errorText)).toBeGreaterThanOrEqual(0);
     expect(stderr.slice(stderr.indexOf(errorText))).toContain(withPlaceholders(hint));
+  });
+
+  it("suggests every command and group for a typo in its name", async () => {
+    const paths = config.topics.map(({ name }) => name.split(":"));
+    expect(paths.length).toBeGreaterThan(100);
+    for (const path of paths) {
+      const [name = "", parent] = [path.at(-1), path.slice(0, -1)];
+      const { stderr } = await litectl([...parent, `${name.slice(0, 1)}q${name.slice(1)}`]);
+      expect(stderr, path.join(" ")).toMatch(new RegExp(`\\t${name}\\n|did you mean 'litectl ${path.join(" ")}'`));
+    }
+  });
+
+  it.each([
+    ["malformed comparison: value(a) = 1", "A compare has a target"],
+    ['invalid txn compare request: mod("a") = "x"', "A compare has a target"],
+    ["invalid txn request: foo a", "A request is put, get or del"],
+    ["invalid syntax", "has an invalid escape"],
+  ])("explains '%s' in the input of txn", (text, hint) => {
+    expect(findHint(text, { path: ["txn"], args: [], flags: [], user: "", format: "simple" })).toContain(hint);
   });
 
   it.each(authErrors)("explains the auth error of user '%s' for '%s'", async (user, line, errorText, hint) => {

@@ -164,6 +164,15 @@ describe("completion from the cluster", () => {
       ["with space", ":36"],
     ],
     [["get", "nosuch"], [":36"]],
+    ...["export --prefix", "apply --prefix", "diff --dest-prefix", "lock", "elect"].map((line) => [
+      [...line.split(" "), "/app/d"],
+      ["/app/db/", ":38"],
+    ]),
+    [
+      ["export", "--prefix=/app/d"],
+      ["--prefix=/app/db/", ":38"],
+    ],
+    [["check", "perf", "--prefix", "/app/d"], [":4"]],
     [
       ["user", "get", ""],
       ["alice", ":36"],
@@ -216,6 +225,7 @@ describe("completion from the cluster", () => {
     const lease = ID.toString(16).padStart(16, "0");
     expect(await complete(["lease", "revoke", ""])).toEqual([lease, ":36"]);
     expect(await complete(["put", "k", "v", "--lease="])).toEqual([`--lease=${lease}`, ":36"]);
+    expect(await complete(["put", "k", "v", "--lease", ""])).toEqual([lease, ":36"]);
   });
 
   it("prefers --endpoints to the environment, and ignores invalid variables", async () => {
@@ -278,9 +288,7 @@ describe("completion from an unresponsive server", () => {
 const free = new Set([
   "TARGET_VERSION",
   "destination",
-  "election-name",
   "link",
-  "lockname",
   "memberName",
   "name",
   "new role name",
