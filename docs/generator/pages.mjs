@@ -17,7 +17,7 @@ const subjects = [
   }),
   subject("options", "Options", "Client options and per-call options.", {
     first: ["ClientOptions", "CallOptions"],
-    rules: [[/client\/(?:calls\/)?options\.ts$/], [/client\/(?:bytes|transport\/transport)\.ts$/, isOption]],
+    rules: [[/client\/(?:(?:calls\/)?options|bundle)\.ts$/], [/client\/(?:bytes|transport\/transport)\.ts$/, isOption]],
   }),
   subject("keys", "Keys and values", "Reading and writing keys, and encoding values.", {
     first: ["Kv"],

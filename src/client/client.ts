@@ -5,6 +5,7 @@ import type { AuthAdmin, Cluster, Maintenance } from "./admin/admin-types.js";
 import { AuthCalls } from "./admin/auth.js";
 import { ClusterCalls, type ClusterInfo, MemberSync } from "./admin/cluster.js";
 import { MaintenanceCalls } from "./admin/maintenance.js";
+import { type ClientBundle, expandBundle } from "./bundle.js";
 import { describeType } from "./bytes.js";
 import { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
@@ -44,6 +45,11 @@ import type { Method, Transport } from "./transport/transport.js";
 /** Creates a client for the local server at `http://127.0.0.1:2379`, the same default as etcdctl. */
 export function createClient(): EtcdClient;
 /**
+ * Creates a client from the parsed JSON of a bundle, which `litecd init` and `litectl cert issue --bundle` write. Spread the bundle to add
+ * other options. The caller must close the client.
+ */
+export function createClient(options: ClientBundle & Omit<ClientOptions, "endpoints">): EtcdClient;
+/**
  * Creates a client, which connects on first use. The caller must close it. Throws a TypeError if no endpoint is given, for example because
  * an environment variable is unset.
  */
@@ -63,11 +69,12 @@ export function createClient(...given: [options?: ClientOptions]): EtcdClient {
 }
 
 /** Validates the options at run time, for callers without type checking. Throws a TypeError. */
-function validateOptions(options: ClientOptions | undefined): ClientOptions {
-  if (typeof options !== "object" || options === null) {
+function validateOptions(given: ClientOptions | undefined): ClientOptions {
+  if (typeof given !== "object" || given === null) {
     const advice = `call it without arguments to connect to http://${endpointDefault}`;
-    throw new TypeError(`createClient() expects { endpoints, … }, not ${describeType(options)}; ${advice}`);
+    throw new TypeError(`createClient() expects { endpoints, … }, not ${describeType(given)}; ${advice}`);
   }
+  const options = expandBundle(given);
   const { tls, auth, retry, keepAlive, log = silent } = options;
   knownClientOptions.client.check(options, { [logCallback]: log });
   knownClientOptions.tls.check(tls, { [logCallback]: log });

@@ -30,6 +30,7 @@ export type {
   UserLogin,
 } from "./admin/admin-types.js";
 export type { ClusterInfo, EndpointInfo } from "./admin/cluster.js";
+export type { ClientBundle } from "./bundle.js";
 export { type Bytes, type Key, keyBytes } from "./bytes.js";
 export type { CallOptions, Target } from "./calls/options.js";
 export { createClient } from "./client.js";
