@@ -11,6 +11,7 @@ import { archive } from "./release/archive.mjs";
 import { debianPackage } from "./release/debian.mjs";
 import { collectLicences } from "./release/licences.mjs";
 import { extractReleaseNotes } from "./release/notes.mjs";
+import { packForNpm } from "./release/npm-packages.mjs";
 import { checkClone, checkTools } from "./release/preflight.mjs";
 import { buildSbom } from "./release/sbom.mjs";
 
@@ -26,7 +27,7 @@ if (problem !== undefined) {
   console.error(`release: ${problem}`);
   process.exit(1);
 }
-const { version, files } = JSON.parse(readFileSync("package.json", "utf8"));
+const { version } = JSON.parse(readFileSync("package.json", "utf8"));
 const time = execFileSync("git", ["log", "-1", "--format=%ct"], { encoding: "utf8" }).trim();
 /** Debian requires a contact address. Using the commit author's keeps the build reproducible. */
 const email = execFileSync("git", ["log", "-1", "--format=%ae"], { encoding: "utf8" }).trim();
@@ -36,7 +37,7 @@ mkdirSync(out, { recursive: true });
 try {
   log(`litecd ${version}: building and packaging binaries for ${systems.length} platforms`);
   execFileSync("npm", ["run", "--silent", "build"], { stdio: "inherit" });
-  packForNpm();
+  await packForNpm(out);
   mkdirSync(join(out, "container"));
   for (const file of ["deploy/Dockerfile", "LICENSE"]) copyFileSync(file, join(out, "container", basename(file)));
   // Build one platform at a time while earlier ones are packaged.
@@ -54,13 +55,6 @@ try {
   rmSync(work, { recursive: true, force: true });
 }
 log("wrote all artifacts to release/, with checksums in SHA256SUMS");
-
-function packForNpm() {
-  // Normalize file modes. npm packs them unchanged, and they depend on the user's umask.
-  const packed = files.flatMap((name) => (name.startsWith("!") ? [] : name.split("/")[0]));
-  execFileSync("chmod", ["--recursive", "u=rwX,go=rX", "package.json", ...new Set(packed)]);
-  execFileSync("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", out], { stdio: "ignore" });
-}
 
 async function pack(system) {
   const { program, licences } = getBuildOutput(system);

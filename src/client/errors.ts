@@ -2,8 +2,10 @@
  * The client's errors: `EtcdError`, and a few subclasses with extra fields. The `code` field identifies the kind of error. Every error also
  * reports the endpoint, the number of attempts, and whether the request was applied (`outcome`).
  */
+
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { isError } from "../base/error-values.js";
+import { globalSingleton } from "../base/global-singleton.js";
 import { errorBrand, raiseStackTraceLimit } from "../base/stack-traces.js";
 import { jsonFields } from "./json/json-form.js";
 import type { KeyValue } from "./kv/key-value.js";
@@ -245,7 +247,7 @@ export class SlowConsumerError extends EtcdError {
 }
 
 /** Codec errors whose messages are known not to quote the value. */
-const safeCodecErrors = new WeakSet<object>();
+const safeCodecErrors = globalSingleton("safeCodecErrors", () => new WeakSet<object>());
 
 /** Creates a decoding error for a built-in codec. `why` must not quote the value. */
 export function codecError(why: string): TypeError {

@@ -35,6 +35,16 @@ export function sdkOnlyProject(): Promise<Project> {
   });
 }
 
+/** A project that has installed `litecd-client` with `--ignore-scripts`. `dist` must be built. */
+export function clientProject(): Promise<Project> {
+  const pack = 'await (await import("./scripts/release/npm-packages.mjs")).packClient(process.argv[1])';
+  const install = async (project: Project): Promise<void> => {
+    await writeFile(join(project.directory, "package.json"), JSON.stringify({ name: "user", private: true }));
+    await project.command("npm", ["install", "--ignore-scripts", "--offline", "--no-audit", project.tarball]);
+  };
+  return projectWith(install, [process.execPath, "--input-type=module", "--eval", pack]);
+}
+
 /** A project that contains the tarball but has installed nothing. */
 export function packedProject(): Promise<Project> {
   return projectWith(() => Promise.resolve());
@@ -57,11 +67,17 @@ export function linkedProject(): Promise<Project> {
   });
 }
 
-async function projectWith(install: (project: Project) => Promise<void>): Promise<Project> {
+const packLitecd = ["npm", "pack", "--ignore-scripts", "--silent", "--pack-destination"];
+
+/** The project's directory is appended to the command that packs. */
+async function projectWith(
+  install: (project: Project) => Promise<void>,
+  [packer = "", ...args]: readonly string[] = packLitecd,
+): Promise<Project> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-package-"));
   const project = projectIn(directory);
   try {
-    await run("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", directory], { cwd: root });
+    await run(packer, [...args, directory], { cwd: root });
     await rename(join(directory, await packedName(directory)), project.tarball);
     await install(project);
     return project;

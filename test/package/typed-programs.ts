@@ -98,7 +98,9 @@ export function typeErrors(directory: string, { options, file, text }: TypedProg
   };
   const fileExists = (path: string): boolean => path === main || disk.fileExists(path);
   const program = ts.createProgram([main], parsed.options, { ...disk, getSourceFile, fileExists });
-  const ours = program.getSourceFiles().filter(({ fileName }) => /\/node_modules\/litecd\/|\.[cm]ts$/.test(fileName));
+  const ours = program
+    .getSourceFiles()
+    .filter(({ fileName }) => /\/node_modules\/litecd(?:-client)?\/|\.[cm]ts$/.test(fileName));
   const found = [
     ...parsed.errors,
     ...program.getOptionsDiagnostics(),

@@ -5,6 +5,10 @@
  */
 import util, { type InspectOptions } from "node:util";
 import { isError } from "../../base/error-values.js";
+import { globalSingleton } from "../../base/global-singleton.js";
+
+/** The `toJSON` functions of all copies of this package. */
+const ownToJson = globalSingleton("toJSON", () => new WeakSet<object>()).add(toJSON);
 
 // These descriptors are shared by all results, since a list may hold thousands of entries.
 const asJson: PropertyDescriptor = { value: toJSON, writable: true, configurable: true };
@@ -36,7 +40,8 @@ function replace(this: unknown, key: string, value: unknown): unknown {
 
 /** Returns a copy of a `withJson` object without its `toJSON`, or undefined for any other value. */
 function withoutToJson(value: unknown): object | undefined {
-  if (typeof value !== "object" || value === null || !("toJSON" in value) || value.toJSON !== toJSON) return undefined;
+  if (typeof value !== "object" || value === null || !("toJSON" in value)) return undefined;
+  if (!ownToJson.has(value.toJSON as object)) return undefined;
   return Array.isArray(value) ? value.slice() : { ...value };
 }
 

@@ -3,6 +3,7 @@
  * package but never connects therefore avoids the load time.
  */
 import { Code } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import { EndpointError, parseEndpoint } from "./endpoint-urls.js";
 import {
   type Connection,
@@ -34,7 +35,12 @@ async function loadGrpc(): Promise<Connect> {
 }
 
 async function loadGrpcJs(): Promise<Connect> {
-  return (await import("./grpc-js.js")).connectGrpcJs;
+  try {
+    return (await import("./grpc-js.js")).connectGrpcJs;
+  } catch (cause) {
+    // In litecd-client, the package is optional.
+    throw new TransportError(errorMessage(cause), { grpcStatus: Code.UNAVAILABLE, sent: false, lasting: true, cause });
+  }
 }
 
 /** A connection that loads its transport in `ready()`. The client always calls `ready()` before its first call. */

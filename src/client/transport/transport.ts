@@ -63,6 +63,8 @@ export interface WireCall {
   readonly mayReceive?: (bytes: number, resume: () => void) => boolean;
 }
 
+const transportErrorBrand = Symbol.for("litecd.TransportError");
+
 /** A call that failed with a gRPC status. */
 export class TransportError extends Error {
   override readonly name = "TransportError";
@@ -84,6 +86,16 @@ export class TransportError extends Error {
     this.grpcStatus = facts.grpcStatus;
     this.sent = facts.sent;
     this.lasting = facts.lasting ?? false;
+  }
+
+  /** Makes `instanceof` also match errors from another loaded copy of this package. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (this !== TransportError) return Function.prototype[Symbol.hasInstance].call(this, value);
+    return typeof value === "object" && value !== null && transportErrorBrand in value;
+  }
+
+  static {
+    Object.defineProperty(TransportError.prototype, transportErrorBrand, { value: true });
   }
 }
 
