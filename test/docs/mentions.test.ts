@@ -1,19 +1,10 @@
 /** Checks that the litectl commands and flags mentioned in the docs exist. */
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
 import { acceptedFlags, programName, resolveCommand } from "../../src/cli/command-line/etcdctl-grammar.js";
 import { config } from "../cli/oclif-config.js";
+import { readPage, writtenPages } from "./pages.js";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
-const pages = [
-  "README.md",
-  "ARCHITECTURE.md",
-  "CONTRIBUTING.md",
-  "SECURITY.md",
-  ...readdirSync(join(root, "docs/guides")).map((name) => `docs/guides/${name}`),
-];
+const pages = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", ...writtenPages];
 
 /** Returns the arguments of each litectl command line, up to the end of the line, code span or shell command. */
 function findMentions(text: string): string[] {
@@ -34,7 +25,7 @@ async function checkMention(line: string): Promise<string | undefined> {
 
 describe.each(pages)("%s", (page) => {
   it("mentions commands and flags that exist", async () => {
-    for (const line of findMentions(readFileSync(join(root, page), "utf8"))) {
+    for (const line of findMentions(readPage(page))) {
       expect(await checkMention(line), line).toBeUndefined();
     }
   });
@@ -49,6 +40,6 @@ describe("the mention checker", () => {
   });
 
   it("finds the command lines in the README", () => {
-    expect(findMentions(readFileSync(join(root, "README.md"), "utf8")).length).toBeGreaterThan(5);
+    expect(findMentions(readPage("README.md")).length).toBeGreaterThan(5);
   });
 });

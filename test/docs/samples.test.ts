@@ -1,24 +1,18 @@
-/** Runs and type-checks every sample program in the README and the guides. Each program gets its own server. */
+/** Runs and type-checks every sample program in the README and the docs. Each program gets its own server. */
 import { execFile } from "node:child_process";
-import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { transform } from "esbuild";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer } from "../../src/server/testing/index.js";
+import { root, writtenPages } from "./pages.js";
 import { readSamples, type Sample } from "./samples.js";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
 /** Inside the package, so that `import "litecd"` resolves to the local build. */
 const directory = join(root, "dist/samples");
 
-const files = [
-  "README.md",
-  ...readdirSync(join(root, "docs/guides"))
-    .filter((name) => name.endsWith(".md"))
-    .map((name) => `docs/guides/${name}`),
-];
+const files = ["README.md", ...writtenPages];
 
 beforeAll(() => {
   mkdirSync(directory, { recursive: true });
@@ -83,9 +77,9 @@ it("every program type-checks as strict TypeScript", async () => {
   expect(await compile(samples)).toBe("");
 });
 
-it("every program in the guides is JavaScript for Node 20, except the `await using` example", () => {
+it("every program in the docs is JavaScript for Node 20, except the `await using` example", () => {
   const guideSamples = files.filter((file) => file !== "README.md").flatMap((file) => readSamples(root, file));
   expect(guideSamples.filter(({ language }) => language !== "js")).toMatchObject([
-    { name: expect.stringMatching(/^docs\/guides\/connecting\.md:/), code: expect.stringContaining("await using") },
+    { code: expect.stringContaining("await using") },
   ]);
 });

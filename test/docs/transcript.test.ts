@@ -1,7 +1,4 @@
-/** Runs the console sessions of each guide in a fresh home directory, and compares the output. */
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+/** Runs the console sessions of each page in a fresh home directory, and compares the output. */
 import { expect, it } from "vitest";
 import { computeClusterId, computeMemberId } from "../../src/server/config/bootstrap-checks.js";
 import { freePorts } from "../support/free-ports.js";
@@ -10,12 +7,12 @@ import { etcdIn, litecd, Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { runMigrationGuide } from "./moving.js";
+import { readPage, writtenPages } from "./pages.js";
 import { Sandbox } from "./sandbox.js";
 import { parseSteps, Substitutions } from "./transcript.js";
 
-const docs = fileURLToPath(new URL("../../docs", import.meta.url));
-const sessions = readdirSync(join(docs, "guides"))
-  .map((name) => [name, parseSteps(readFileSync(join(docs, "guides", name), "utf8"))] as const)
+const sessions = writtenPages
+  .map((page) => [page.slice("docs/".length), parseSteps(readPage(page))] as const)
   .filter(([, steps]) => steps.length > 0);
 
 /**
@@ -38,22 +35,25 @@ async function clusterAddresses(): Promise<Substitutions> {
   }
 }
 
-it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, async ([name, steps], { skip }) => {
+it("finds the console sessions", () => {
+  expect(sessions.flatMap(([, steps]) => steps).length).toBeGreaterThan(150);
+});
+
+it.for(sessions)("docs/%s shows the real output", { timeout: 300_000 }, async ([name, steps], { skip }) => {
   skip(steps.some(({ input }) => /\bjq /.test(input ?? "")) && !isInstalled("jq"), "jq is not installed");
-  skip(name === "backup.md" && !isInstalled("age-keygen"), "age is not installed");
-  expect(steps.length).toBeGreaterThan(5);
+  skip(name === "guides/backup.md" && !isInstalled("age-keygen"), "age is not installed");
   await using sandbox = await Sandbox.create();
-  if (name === "moving.md")
+  if (name === "guides/moving.md")
     return await runMigrationGuide(sandbox, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
-  if (name === "etcd-flags.md") return await sandbox.run(steps, await clusterAddresses());
-  if (name === "certificates.md") {
+  if (name === "guides/etcd-flags.md") return await sandbox.run(steps, await clusterAddresses());
+  if (name === "guides/certificates.md") {
     await using cluster = await ManagedCluster.start(3);
     await sandbox.addFile(cluster.adminFile);
     return await sandbox.run(steps, new Substitutions());
   }
-  if (name === "backup.md" || steps[0]?.input?.startsWith("litecd "))
+  if (name === "guides/backup.md" || steps[0]?.input?.startsWith("litecd "))
     return await sandbox.run(steps, new Substitutions());
-  // A guide that does not begin by starting a server assumes one at the default address.
+  // A page that does not begin by starting a server assumes one at the default address.
   await using member = await Member.create(litecd);
   await member.start();
   const substitutions = new Substitutions();

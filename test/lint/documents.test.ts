@@ -1,25 +1,18 @@
 /** Checks that the paths, links and npm scripts that the documentation mentions exist. */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
+import { readPage, root, writtenPages } from "../docs/pages.js";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
-const read = (name: string): string => readFileSync(join(root, name), "utf8");
-const guides = readdirSync(join(root, "docs/guides")).map((name) => `docs/guides/${name}`);
-const reference = ["limits", "differences-from-etcd", "glossary"].map((name) => `docs/reference/${name}.md`);
 const documents = [
   "README.md",
   "ARCHITECTURE.md",
   "CONTRIBUTING.md",
   "CHANGELOG.md",
-  "docs/README.md",
-  "docs/performance.md",
   "examples/README.md",
-  ...guides,
-  ...reference,
+  ...writtenPages,
 ];
-const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Record<string, string> }).scripts);
+const scripts = Object.keys((JSON.parse(readPage("package.json")) as { scripts: Record<string, string> }).scripts);
 
 /** Returns the paths in backticks that end in a slash or a source file extension, excluding patterns and placeholders. */
 function pathsIn(text: string): string[] {
@@ -47,7 +40,7 @@ function scriptsIn(text: string): string[] {
 }
 
 describe.each(documents)("%s", (name) => {
-  const text = read(name);
+  const text = readPage(name);
 
   it("mentions only files and folders that exist", () => {
     // Modules may be mentioned without their parent folders.
@@ -64,7 +57,8 @@ describe.each(documents)("%s", (name) => {
   it("links to headings that exist", () => {
     const links = [...text.matchAll(/\]\((?!https?:)([^)#]*)#([^)]+)\)/g)];
     const broken = links.filter(
-      ([, file = "", anchor = ""]) => !anchorsIn(read(file === "" ? name : join(dirname(name), file))).includes(anchor),
+      ([, file = "", anchor = ""]) =>
+        !anchorsIn(readPage(file === "" ? name : join(dirname(name), file))).includes(anchor),
     );
     expect(broken.map(([link]) => link)).toEqual([]);
   });
