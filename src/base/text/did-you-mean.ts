@@ -8,6 +8,12 @@ export function suggestions(typed: string, known: readonly string[]): readonly s
     .toSorted();
 }
 
+/** Sorts names by their edit distance from `typed`. */
+export function closestFirst(typed: string, names: readonly string[]): readonly string[] {
+  const distance = (name: string): number => editDistance(typed.toLowerCase(), name.toLowerCase());
+  return names.toSorted((left, right) => distance(left) - distance(right));
+}
+
 /**
  * Returns the known word closest to `typed`, if the difference is small enough to be a typo. Otherwise returns the known word that starts
  * with `typed`, if there is exactly one. Otherwise returns undefined.

@@ -1,7 +1,7 @@
 /** oclif's `command_not_found` hook: reports an unknown subcommand and suggests similar ones. */
 import type { Config, Hook } from "@oclif/core/interfaces";
 import { goQuote } from "../../base/go/go-formats.js";
-import { suggestions } from "../../base/text/did-you-mean.js";
+import { closestFirst, suggestions } from "../../base/text/did-you-mean.js";
 import { isPrimary, programName } from "../command-line/etcdctl-grammar.js";
 import { subcommands } from "../command-line/subcommands.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";
@@ -15,7 +15,8 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   const familiar = isStderrInteractive() && id === "" ? familiarNames.get(word) : undefined;
   const names = subcommands(config, path).map(({ name }) => name);
   const known = isStderrInteractive() ? names : names.filter((name) => isPrimary(path, name));
-  const similar = familiar === undefined ? suggestions(word, known) : [familiar];
+  const found = familiar === undefined ? suggestions(word, known) : [familiar];
+  const similar = isStderrInteractive() ? closestFirst(word, found) : found;
   const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
   const typedName = isStderrInteractive() ? ["litectl", ...path].join(" ") : program;
   await writeError(
