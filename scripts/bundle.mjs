@@ -6,11 +6,12 @@
  */
 import { copyFile, rm } from "node:fs/promises";
 import { build } from "esbuild";
+import { defineCommit } from "./bundle/commit.mjs";
 import { copyDeclarations } from "./bundle/declarations.mjs";
 import { bundleLibrary, sdkEntries } from "./bundle/library.mjs";
 import { oclifEntryPoints, writeManifest } from "./bundle/oclif.mjs";
 
-const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning" };
+const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning", define: defineCommit() };
 const threadsDirectory = "src/server/workers";
 const threads = {
   "store-thread": `${threadsDirectory}/store-thread.ts`,

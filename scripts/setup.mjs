@@ -6,6 +6,7 @@
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { findCommit } from "./bundle/commit.mjs";
 
 const withTools = process.argv.includes("tools");
 if (hasMissingPackages()) {
@@ -42,7 +43,7 @@ function canLoadSqlite() {
   return spawnSync(process.execPath, ["-e", 'new (require("better-sqlite3"))(":memory:")']).status === 0;
 }
 
-/** Builds dist/ if it is out of date. The stamp file records a hash of the sources, and the built files. */
+/** Builds dist/ if it is out of date. The stamp file records a hash of the sources and their commit, and the built files. */
 function build() {
   const stamp = "dist/.built";
   const sources = hashSources();
@@ -67,7 +68,7 @@ function isUntouchedSince(path, stamp) {
 
 function hashSources() {
   const paths = [...["src", "proto", "scripts"].flatMap(pathsIn), "package.json", "package-lock.json", "tsconfig.json"];
-  const hash = createHash("sha256");
+  const hash = createHash("sha256").update(findCommit());
   // An editor's lock file can be a dangling link.
   for (const path of paths.filter((each) => statSync(each, { throwIfNoEntry: false })?.isFile()).toSorted()) {
     const content = readFileSync(path);

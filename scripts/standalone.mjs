@@ -8,6 +8,7 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from
 import { cp, mkdir, readdir, rm, symlink, utimes, writeFile } from "node:fs/promises";
 import { join, relative, resolve } from "node:path";
 import { build } from "esbuild";
+import { defineCommit } from "./bundle/commit.mjs";
 import { oclifEntryPoints } from "./bundle/oclif.mjs";
 import { buildStaticAddon } from "./standalone/addon.mjs";
 
@@ -54,7 +55,7 @@ const program = {
   minifySyntax: true,
   minifyWhitespace: true,
   // Placeholder paths keep the build directory out of the binary. Packages find no files relative to them.
-  define: { __dirname: '"/"', __filename: '"/"' },
+  define: { __dirname: '"/"', __filename: '"/"', ...defineCommit() },
   plugins: [embedPackages],
 };
 /**

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { build } from "esbuild";
+import { defineCommit } from "./commit.mjs";
 
 /** The sources of the SDK's entry points, by name. */
 export const sdkEntries = {
@@ -24,7 +25,7 @@ const withoutCommonJs = ["age-encryption", "jose", "tinyqueue"];
 
 const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning" };
 // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
-const library = { ...defaults, inject: ["src/base/async/real-timers.ts"], minifySyntax: true };
+const library = { ...defaults, inject: ["src/base/async/real-timers.ts"], minifySyntax: true, define: defineCommit() };
 
 /**
  * Keeps the grpc-js resolver in a separate file, so that an application's bundler can drop it when unused. That also drops grpc-js, which
@@ -85,7 +86,7 @@ async function bundleCommonJs(dist, sources, plugins) {
     // Node prints the source line of an uncaught error. Shorter lines compress less well.
     lineLimit: 500,
     // Worker threads run the ES modules, so paths are resolved relative to dist/lib.
-    define: { "import.meta.url": "libraryUrl" },
+    define: { ...library.define, "import.meta.url": "libraryUrl" },
     banner: {
       js: '"use strict"; const libraryUrl = require("node:url").pathToFileURL(`${__dirname}/../lib/index.js`).href;',
     },

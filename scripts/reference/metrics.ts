@@ -1,6 +1,8 @@
 /** The reference page for a member's metrics. */
+
 import { CallMetrics } from "../../src/serving/grpc/metrics.js";
 import { addBackupMetrics } from "../../src/serving/metrics/backup.js";
+import { addBuildInfo } from "../../src/serving/metrics/build-info.js";
 import { createMetrics, type Metric } from "../../src/serving/metrics/definitions.js";
 import { openFileMetrics } from "../../src/serving/metrics/prometheus-text.js";
 import { blocks, code, page, table, text } from "./markdown.js";
@@ -21,11 +23,12 @@ const sections: readonly (readonly [prefix: string, title: string])[] = [
 const introduction = `A member serves these metrics at \`/metrics\`. Those that etcd also has keep etcd's names, types, labels and buckets. A metric with
 labels appears once it has a value. The member also serves the standard \`process_*\` and \`nodejs_*\` metrics.
 
-See [monitoring](../guides/monitoring.md) for scraping and alerts, [proxies](../guides/proxies.md) for the metrics of the gRPC proxy, and
+See [monitoring](../guides/monitoring.md) for scraping and alerts, [proxies](proxies.md#metrics-and-logs) for the metrics of the gRPC proxy, and
 [differences from etcd](differences-from-etcd.md#metrics) for the metrics that litecd does not have.`;
 
 export function metricsPage(): string {
   const metrics = createMetrics();
+  addBuildInfo(metrics);
   addBackupMetrics(metrics);
   // The constructor registers the gRPC metrics.
   void new CallMetrics([], metrics, "extensive");

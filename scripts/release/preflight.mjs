@@ -2,16 +2,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { extractReleaseNotes } from "./notes.mjs";
-
-/** Other files that must contain the version from package.json. */
-const versionPatterns = {
-  "package-lock.json": /"version": "(.+)"/,
-  "src/base/versions.ts": /litecdVersion = "(.+)"/,
-  "README.md": /litecd-(\d.+)\.tgz/,
-  // The chart's version and appVersion must be equal.
-  "deploy/helm/litecd/Chart.yaml": /^version: (\S+)\nappVersion: \1$/m,
-};
+import { checkVersion } from "./version.mjs";
 
 /** The Debian package builder and the compilers for both architectures. */
 const programs = ["dpkg-deb", "x86_64-linux-gnu-g++", "aarch64-linux-gnu-g++"];
@@ -25,21 +16,15 @@ export function checkTools() {
 
 /** Returns a message that explains why the clone in `folder` cannot be released, or undefined if it is ready. */
 export function checkClone(folder) {
-  const read = (name) => readFileSync(join(folder, name), "utf8");
   const git = (...args) => execFileSync("git", args, { cwd: folder, encoding: "utf8" }).trim();
-  const { version } = JSON.parse(read("package.json"));
+  const { version } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
   const changes = git("status", "--porcelain");
   if (changes !== "") return `the clone has uncommitted changes: commit or stash them\n${changes}`;
   if (git("tag", "--list", `v${version}`) !== "") {
     return `tag v${version} already exists: increase the version in package.json`;
   }
-  for (const [name, pattern] of Object.entries(versionPatterns)) {
-    const found = pattern.exec(read(name))?.[1];
-    if (found === undefined) return `${name} has no version, or two different ones: set version ${version}`;
-    if (found !== version) return `package.json has version ${version}, but ${name} has ${found}: update it to match`;
+  if (version.endsWith("-dev")) {
+    return `${version} is a development version: remove "-dev", and move the unreleased changes in CHANGELOG.md to its section`;
   }
-  if (extractReleaseNotes(read("CHANGELOG.md"), version) === undefined) {
-    return `CHANGELOG.md has no release notes: add them under "## [${version}] - YYYY-MM-DD"`;
-  }
-  return undefined;
+  return checkVersion(folder);
 }

@@ -10,7 +10,13 @@ export const serverVersion = "3.7.0";
 export const memberVersion = "3.8.0";
 
 /** Version of this package. A test checks that it matches package.json. */
-export const litecdVersion = "1.0.0";
+export const litecdVersion = "1.1.0";
+
+/** Set by the bundlers; see scripts/bundle/commit.mjs. */
+declare const LITECD_COMMIT: string | undefined;
+
+/** The commit of this build as 12 hex digits, with "-dirty" if the sources had uncommitted changes, or "unknown". */
+export const litecdCommit: string = typeof LITECD_COMMIT === "string" ? LITECD_COMMIT : "unknown";
 
 /**
  * Converts a member version (see `memberVersion`) to the version reported to clients, as x.y.0. `memberVersion` maps to `serverVersion`,

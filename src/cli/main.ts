@@ -2,7 +2,7 @@
 
 import { systemErrorMessage } from "../base/go/system-errors.js";
 import { ExitCode } from "./failure.js";
-import { versionText } from "./version.js";
+import { buildText, versionText } from "./version.js";
 
 exitOnWriteError();
 process.noDeprecation = true; // users cannot act on Node's deprecation warnings
@@ -11,8 +11,8 @@ void main(process.argv.slice(2));
 
 async function main(argv: readonly string[]): Promise<void> {
   // Fast path: scripts often check the version, so load nothing else.
-  if (argv.length === 1 && (argv[0] === "version" || argv[0] === "--version"))
-    return void process.stdout.write(versionText());
+  if (argv.length === 1 && argv[0] === "version") return void process.stdout.write(versionText());
+  if (argv.length === 1 && argv[0] === "--version") return void process.stdout.write(buildText());
   // This timer keeps the process alive while a command waits only for an `unref`ed handle, such as a backoff timer. `process.exit` below
   // ends the process.
   setInterval(() => {}, 2 ** 31 - 1);

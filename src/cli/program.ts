@@ -13,7 +13,8 @@ import { parseCommandLine, programName, resolveCommand, topicFlags } from "./com
 import { versionFlags } from "./command-line/flags.js";
 import { subcommands } from "./command-line/subcommands.js";
 import { asFailure, ExitCode, quietFailure } from "./failure.js";
-import { isStderrInteractive, writeError } from "./terminal/streams.js";
+import { isStderrInteractive, writeError, writeOut } from "./terminal/streams.js";
+import { buildText } from "./version.js";
 
 function ignore(): void {}
 
@@ -46,7 +47,8 @@ export async function runCommandLine(config: Config, words: readonly string[]): 
     const id = path.join(":");
     if (config.findCommand(id) !== undefined) await config.runCommand(id, [...rest]);
     else if (unknown !== undefined && programName(path) !== undefined) await showHelp(config, path, unknown);
-    else if (await wantsVersion(config, path, rest)) await config.runCommand([...path, "version"].join(":"), []);
+    else if (await wantsVersion(config, path, rest))
+      await writeOut(buildText(path.length === 0 ? "etcdctl" : "etcdutl"));
     else await showHelp(config, path, unknown);
     return ExitCode.Success;
   } catch (error) {

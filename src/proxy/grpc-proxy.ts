@@ -1,4 +1,5 @@
 /** `litecd grpc-proxy`: creates and connects the proxy's components, and opens its ports. */
+
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go/go-formats.js";
@@ -11,6 +12,7 @@ import type { Logger } from "../runtime/logger.js";
 import { createRpcServer, type RpcServer } from "../serving/grpc/server.js";
 import { createHttpServer, serveOverHttp2 } from "../serving/http/server.js";
 import { type Listeners, openListeners } from "../serving/listen/listen.js";
+import { addBuildInfo } from "../serving/metrics/build-info.js";
 import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
 import { Counter } from "../serving/metrics/instruments.js";
 import type { Admission } from "../serving/tls/acceptor.js";
@@ -51,6 +53,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
   const members = new Members({ endpoints, settings, syncMs, logger });
   const metrics = createMetrics();
+  addBuildInfo(metrics);
   const parts = createComponents(values, members, metrics, logger);
   let registry: ProxyRegistry | undefined;
   const advertised = values["advertise-client-url"];

@@ -2,7 +2,7 @@
 import { InputError } from "../base/go/go-formats.js";
 import { type FlagSyntax, type ParsedWords, parsePflags } from "../base/go/pflag.js";
 import { aborted } from "../base/signals.js";
-import { litecdVersion } from "../base/versions.js";
+import { litecdCommit, litecdVersion } from "../base/versions.js";
 import { createLogger } from "../runtime/logger.js";
 import { notifySystemd } from "../runtime/os-integration.js";
 import {
@@ -71,7 +71,11 @@ async function serve(
   const level = given.get("debug") === true ? "debug" : "info";
   const format = stderr.isTTY === true ? "console" : "json";
   const logger = createLogger({ level, format, write: (text) => void stderr.write(text), now: () => new Date() }, name);
-  logger.info("Running: ", { args: ["litecd", name, ...words.map(withoutCredentials)], version: litecdVersion });
+  logger.info("Running: ", {
+    args: ["litecd", name, ...words.map(withoutCredentials)],
+    version: litecdVersion,
+    "git-sha": litecdCommit,
+  });
   const onFatal = exitOnUncaughtErrors(world, logger);
   const shutdown = aborted(shutdownSignal(world, unread, logger));
   boundNewSpace();

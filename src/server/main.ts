@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { aborted } from "../base/signals.js";
 import { decodeText } from "../base/text/text-encoding.js";
-import { litecdVersion } from "../base/versions.js";
+import { litecdCommit, litecdVersion } from "../base/versions.js";
 import { createLogger, type Logger } from "../runtime/logger.js";
 import { defaultHost, memoryLimitBytes, notifySystemd } from "../runtime/os-integration.js";
 import {
@@ -171,7 +171,12 @@ async function runMember(world: World, start: Start): Promise<void> {
   const { config, logger, load, unread, isManaged } = start;
   const onFatal = exitOnUncaughtErrors(world, logger);
   const signal = shutdownSignal(world, unread, logger);
-  logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
+  logger.info("starting litecd", {
+    version: litecdVersion,
+    name: config.name,
+    "data-dir": config.dataDir,
+    "git-sha": litecdCommit,
+  });
   try {
     const program = await load();
     const server = await program.startServer({ config, logger, onFatal, signal });

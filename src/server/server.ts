@@ -2,6 +2,7 @@
  * Starts a server: opens the member, creates the API services, publishes the member to its cluster and serves clients. Shutdown runs in
  * reverse order. This file and member/member.ts only wire the components together.
  */
+
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { memberVersion } from "../base/versions.js";
@@ -10,6 +11,7 @@ import { type FileReserve, fileReserve } from "../runtime/file-descriptor-reserv
 import type { Logger } from "../runtime/logger.js";
 import type { DurableMode } from "../runtime/os-integration.js";
 import { assertSocketPathFits } from "../serving/listen/multiplexed-port.js";
+import { addBuildInfo } from "../serving/metrics/build-info.js";
 import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
 import { AuditLog } from "./api/auth/audit-log.js";
 import type { ApiDependencies } from "./api/dependencies.js";
@@ -115,6 +117,7 @@ export async function startServerWith(
   const { known } = extension;
   if (known === undefined) assertNotManaged(config);
   const metrics = createMetrics();
+  addBuildInfo(metrics);
   for (const url of allListenUrls(config)) assertSocketPathFits(url);
   const security = extension.security ?? (await openSecurity(config, logger));
   const attachBackup = await openBackup(options, metrics);

@@ -50,9 +50,14 @@ function setUp() {
   return { status, stderr: String(stderr), calls: readFileSync(at("calls"), "utf8").split("\n").slice(0, -1) };
 }
 
+function commitAll() {
+  const script = "git init -q && git add . && git -c user.name=Test -c user.email=test@localhost commit -qm All";
+  expect(spawnSync("sh", ["-c", script], options()).status).toBe(0);
+}
+
 beforeEach(() => {
   clone = mkdtempSync(join(tmpdir(), "litecd setup "));
-  cpSync(join(root, "scripts/setup.mjs"), at("scripts/setup.mjs"));
+  for (const path of ["scripts/setup.mjs", "scripts/bundle/commit.mjs"]) cpSync(join(root, path), at(path));
   write("bin/npm", fakeNpm);
   write("package-lock.json", '{"packages":{"":{}}}');
   for (const path of ["package.json", "tsconfig.json", "src/main.ts", "proto/kv.proto"]) write(path, "{}");
@@ -66,6 +71,7 @@ it.each([
   { change: "a source file saved unchanged", act: () => write("src/main.ts", "{}"), calls: [] },
   { change: "a renamed source file", act: () => renameSync(at("src/main.ts"), at("src/b.ts")), calls: ["run build"] },
   { change: "a deleted source file", act: () => rmSync(at("src/main.ts")), calls: ["run build"] },
+  { change: "a new commit of the same files", act: commitAll, calls: ["run build"] },
   { change: "a dangling link", act: () => symlinkSync("nowhere", at("src/.#main.ts")), calls: [] },
   { change: "a deleted built file", act: () => rmSync(at("dist/server/main.js")), calls: ["run build"] },
   { change: "files from a later build", act: () => utimesSync(at("dist/.built"), 1, 1), calls: ["run build"] },

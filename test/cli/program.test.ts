@@ -1,5 +1,6 @@
 /** Tests command lines that finish without a server: usage errors, help, version, formats and connection settings. */
 import { describe, expect, it } from "vitest";
+import { litecdVersion } from "../../src/base/versions.js";
 import { litectl } from "./captured.js";
 import { config } from "./oclif-config.js";
 
@@ -95,15 +96,17 @@ describe("version", () => {
   it("prints the etcdctl version with litectl's version as a suffix, and the API version", async () => {
     const { exitCode, stdout } = await litectl(["version", "ignored"]);
     expect(exitCode).toBe(0);
-    expect(stdout).toMatch(/^etcdctl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+\nAPI version: 3\.7\n$/);
+    expect(stdout).toMatch(/^etcdctl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+(?:-dev)?\nAPI version: 3\.7\n$/);
   });
 
   it.each([
     ["--version", "version"],
     ["--hex --version", "version"],
     ["utl --version", "utl version"],
-  ])("'%s' prints the same as '%s'", async (line, command) => {
-    expect(await litectl(line.split(" "))).toEqual(await litectl(command.split(" ")));
+  ])("'%s' prints the lines of '%s', and then the build", async (line, command) => {
+    const { stdout } = await litectl(command.split(" "));
+    const build = `litecd Version: ${litecdVersion}\nGit SHA: unknown\n`;
+    expect(await litectl(line.split(" "))).toEqual({ exitCode: 0, stdout: stdout + build, stderr: "" });
   });
 
   it.each(["--version get", "get k --version", "member --version"])("refuses '%s'", async (line) => {

@@ -69,7 +69,7 @@ const variables: Readonly<Record<string, { readonly pattern: string; readonly is
   process: { pattern: String.raw`(?<=process )\d+(?:, the leader)?`, isStable: false },
   directory: { pattern: String.raw`(?<=The data is in )/\S+`, isStable: false },
   hash: { pattern: String.raw`\b[0-9a-f]{1,8}(?=, \d+, \d+, )`, isStable: false },
-  version: { pattern: String.raw`(?<=litectl\.)\d+\.\d+\.\d+`, isStable: false },
+  version: { pattern: String.raw`(?<=litectl\.)\d+\.\d+\.\d+(?:-dev)?`, isStable: false },
 };
 const variablePattern = new RegExp(
   Object.entries(variables)

@@ -14,6 +14,7 @@ import { collectLicences } from "../../scripts/release/licences.mjs";
 import { extractReleaseNotes } from "../../scripts/release/notes.mjs";
 import { checkClone } from "../../scripts/release/preflight.mjs";
 import { buildSbom } from "../../scripts/release/sbom.mjs";
+import { checkVersion } from "../../scripts/release/version.mjs";
 import { isInstalled } from "../support/programs.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -38,7 +39,6 @@ const clone = {
   "package.json": '{ "version": "1.2.0" }',
   "package-lock.json": '{ "version": "1.2.0" }',
   "src/base/versions.ts": 'export const litecdVersion = "1.2.0";',
-  "README.md": "npm install ./litecd-1.2.0.tgz",
   "deploy/helm/litecd/Chart.yaml": "version: 1.2.0\nappVersion: 1.2.0",
   "CHANGELOG.md": changelog,
 };
@@ -105,6 +105,23 @@ describe("a clone", () => {
     writeFileSync(join(folder, "CHANGELOG.md"), text);
     git("commit", "--quiet", "--all", "--message", "Write less");
     expect(checkClone(folder)).toContain('add them under "## [1.2.0] - YYYY-MM-DD"');
+  });
+
+  const mustRaise = expect.stringContaining("set it to one of 1.2.1-dev, 1.3.0-dev, 2.0.0-dev");
+  it.each([
+    ["1.2.0", mustRaise],
+    ["1.2.0-dev", mustRaise],
+    ["1.1.1-dev", mustRaise],
+    ["1.3.0", mustRaise],
+    ["1.2.1-dev", undefined],
+    ["1.3.0-dev", undefined],
+  ])("with an unreleased change needs a next version with -dev: %s", (version, problem) => {
+    for (const [name, text] of Object.entries(clone))
+      writeFileSync(join(folder, name), text.replaceAll("1.2.0", version));
+    writeFileSync(join(folder, "CHANGELOG.md"), changelog.replace("]\n", "]\n\n### Fixed\n\n- A bug.\n"));
+    expect(checkVersion(folder)).toEqual(problem);
+    git("commit", "--quiet", "--all", "--message", "Fix a bug");
+    expect(checkClone(folder)).toEqual(version.endsWith("-dev") ? expect.stringContaining('remove "-dev"') : mustRaise);
   });
 });
 

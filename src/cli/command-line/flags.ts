@@ -136,7 +136,7 @@ export const connectionFlags: readonly string[] = [
 ].flat();
 
 /** Accepted instead of a command. etcdctl has only the `version` command. */
-export const versionFlags = { version: Flags.boolean({ summary: "print the version" }) };
+export const versionFlags = { version: Flags.boolean({ summary: "print the version and the commit" }) };
 
 /** The flags of all `endpoint` commands. */
 export const endpointFlags = withVariables({

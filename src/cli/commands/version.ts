@@ -6,7 +6,7 @@ import { versionText } from "../version.js";
 export default class Version extends BaseCommand<typeof Version> {
   static override summary = "Prints the version of etcdctl";
   static override description =
-    'Prints the etcdctl version that litectl is compatible with. litectl\'s own version follows after the "+".';
+    'Prints the etcdctl version that litectl is compatible with. litectl\'s own version follows after the "+". litectl --version adds the commit.';
   static override examples = ["litectl version", "litectl --version"];
 
   protected async execute(): Promise<void> {

@@ -69,8 +69,8 @@ export function endpointHealthRows(endpoints: readonly EndpointHealth[]): string
 }
 
 export function endpointStatusColumns(endpoints: readonly EndpointStatus[]): readonly string[] {
-  const hasVersions = endpoints.some(({ litecdVersion }) => litecdVersion !== undefined);
-  return hasVersions ? [...etcdctlStatusColumns, "LITECD VERSION"] : etcdctlStatusColumns;
+  const hasVersions = endpoints.some(({ build }) => build !== undefined);
+  return hasVersions ? [...etcdctlStatusColumns, "LITECD VERSION", "LITECD COMMIT"] : etcdctlStatusColumns;
 }
 
 const etcdctlStatusColumns = [
@@ -93,7 +93,7 @@ const etcdctlStatusColumns = [
 ];
 
 export function endpointStatusRows(endpoints: readonly EndpointStatus[]): string[][] {
-  return endpoints.map(({ endpoint, status, litecdVersion }) => {
+  return endpoints.map(({ endpoint, status, build }) => {
     const memberId = status.header?.memberId ?? 0n;
     return [
       endpoint,
@@ -112,7 +112,7 @@ export function endpointStatusRows(endpoints: readonly EndpointStatus[]): string
       status.errors.join(", "),
       status.downgradeInfo?.targetVersion ?? "",
       String(status.downgradeInfo?.enabled ?? false),
-      ...(litecdVersion === undefined ? [] : [litecdVersion]),
+      ...(build === undefined ? [] : [build.version, build.commit]),
     ];
   });
 }
@@ -122,6 +122,7 @@ export const narrowStatusColumns: readonly NarrowColumn[] = [
   { heading: "ENDPOINT", isSpare: true },
   { heading: "VERSION" },
   { heading: "LITECD" },
+  { heading: "COMMIT" },
   { heading: "SIZE" },
   { heading: "IN USE" },
   { heading: "ROLE" },
@@ -135,7 +136,7 @@ export function narrowStatusRows(
   endpoints: readonly EndpointStatus[],
   names: ReadonlyMap<bigint, string> | undefined,
 ): string[][] {
-  return endpoints.map(({ endpoint, status, litecdVersion }) => {
+  return endpoints.map(({ endpoint, status, build }) => {
     const memberId = status.header?.memberId ?? 0n;
     const name = names?.get(memberId);
     const follower = status.isLearner ? "learner" : "follower";
@@ -143,7 +144,8 @@ export function narrowStatusRows(
       name ?? endpoint,
       name === undefined ? "" : endpoint,
       status.version,
-      litecdVersion ?? "",
+      build?.version ?? "",
+      build?.commit ?? "",
       humanSize(status.dbSize),
       humanSize(status.dbSizeInUse),
       status.leader === memberId ? "leader" : follower,

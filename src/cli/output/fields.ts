@@ -181,7 +181,7 @@ function health({ endpoint, isHealthy, tookNs, error }: EndpointHealth): Line[] 
   ];
 }
 
-function status({ endpoint, status: response, litecdVersion }: EndpointStatus, style: Style): Line[] {
+function status({ endpoint, status: response, build }: EndpointStatus, style: Style): Line[] {
   return [
     ...header(response.header, style),
     ["Version", goQuote(response.version)],
@@ -197,7 +197,12 @@ function status({ endpoint, status: response, litecdVersion }: EndpointStatus, s
     ["Endpoint", goQuote(endpoint)],
     ["DowngradeTargetVersion", goQuote(response.downgradeInfo?.targetVersion ?? "")],
     ["DowngradeEnabled", response.downgradeInfo?.enabled ?? false],
-    ...(litecdVersion === undefined ? [] : [["LitecdVersion", goQuote(litecdVersion)] satisfies Line]),
+    ...(build === undefined
+      ? []
+      : ([
+          ["LitecdVersion", goQuote(build.version)],
+          ["LitecdCommit", goQuote(build.commit)],
+        ] satisfies Line[])),
   ];
 }
 

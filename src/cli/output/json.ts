@@ -269,7 +269,7 @@ function health({ endpoint, isHealthy, tookNs, error }: EndpointHealth): string 
   ]);
 }
 
-function endpointStatus({ endpoint, status, litecdVersion = "" }: EndpointStatus): string {
+function endpointStatus({ endpoint, status, build }: EndpointStatus): string {
   const downgrade = status.downgradeInfo;
   const members: JsonMember[] = [
     header(status.header),
@@ -286,7 +286,12 @@ function endpointStatus({ endpoint, status, litecdVersion = "" }: EndpointStatus
     ["dbSizeQuota", optional.number(status.dbSizeQuota)],
     ["downgradeInfo", maybe(downgrade, downgradeInfo)],
   ];
-  return endpointItem(endpoint, ["Status", jsonObject(members)], ["LitecdVersion", optional.string(litecdVersion)]);
+  return endpointItem(
+    endpoint,
+    ["Status", jsonObject(members)],
+    ["LitecdVersion", optional.string(build?.version ?? "")],
+    ["LitecdCommit", optional.string(build?.commit ?? "")],
+  );
 }
 
 function downgradeInfo({ enabled, targetVersion }: rpc.DowngradeInfo): string {

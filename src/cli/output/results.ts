@@ -107,10 +107,14 @@ export interface EndpointHealth {
 export interface EndpointStatus {
   readonly endpoint: string;
   readonly status: rpc.StatusResponse;
-  /**
-   * The server's litecd version, set only with `--litecd-version`. It is "none" for an etcd server, and "unknown" if it could not be read.
-   */
-  readonly litecdVersion?: string | undefined;
+  /** Set only with `--litecd-version`. */
+  readonly build?: LitecdBuild | undefined;
+}
+
+/** A server's litecd build. A field is "none" for an etcd server, and "unknown" if the server does not report it or could not be read. */
+export interface LitecdBuild {
+  readonly version: string;
+  readonly commit: string;
 }
 
 export interface EndpointHash {

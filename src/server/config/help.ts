@@ -1,5 +1,5 @@
 /** Output of `litecd --help` and `litecd --version`. The man page is generated from the same sections. */
-import { litecdVersion, memberVersion, serverVersion } from "../../base/versions.js";
+import { litecdCommit, litecdVersion, memberVersion, serverVersion } from "../../base/versions.js";
 import { type FlagTable, formatFlags, formatParagraph, formatTerm, helpEntry } from "../../serving/flags.js";
 import { flagSections } from "./flags.js";
 import { managedFlagSections } from "./managed-flags.js";
@@ -12,6 +12,7 @@ export function versionText(): string {
     `Member Version: ${memberVersion}`,
     `Node Version: ${process.version}`,
     `Node OS/Arch: ${process.platform}/${process.arch}`,
+    `Git SHA: ${litecdCommit}`,
     "",
   ].join("\n");
 }

@@ -2,7 +2,7 @@
 
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { isEncrypted } from "../../base/net/sockets.js";
-import { litecdVersion } from "../../base/versions.js";
+import { litecdCommit, litecdVersion } from "../../base/versions.js";
 import type { Logger } from "../../runtime/logger.js";
 import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metrics } from "../metrics/definitions.js";
@@ -137,6 +137,7 @@ function versionReply(versions: HttpVersions): Reply {
     etcdcluster: versions.cluster() ?? "not_decided",
     storage: versions.storage(),
     litecd: litecdVersion,
+    litecdcommit: litecdCommit,
   });
 }
 

@@ -34,7 +34,7 @@ function counters<Name extends string>(name: string, labels: readonly Name[], he
   return { name, type: "counter", help, labels, create } as const;
 }
 
-function gauges<Name extends string>(name: string, labels: readonly Name[], help: string) {
+export function gauges<Name extends string>(name: string, labels: readonly Name[], help: string) {
   const create = () => new Family<Name, Gauge>(() => new Gauge());
   return { name, type: "gauge", help, labels, create } as const;
 }

@@ -360,7 +360,7 @@ describe("litectl utl", () => {
       /^Error: unknown flag: --endpoints\nUsage:\n {2}litectl utl version\n/,
     );
     expect(await run("utl", "version")).toMatch(
-      /^etcdutl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+\nAPI version: 3\.7\n$/,
+      /^etcdutl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+(?:-dev)?\nAPI version: 3\.7\n$/,
     );
     for (const argv of [["utl"], ["utl", "help"], ["help", "utl"]]) {
       expect(await run(...argv)).toMatch(/Usage:\n {2}litectl utl \[command\]/);

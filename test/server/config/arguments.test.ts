@@ -181,7 +181,7 @@ describe("help and version", () => {
     const parsed = parse("--version");
     expect(parsed.kind === "version" && parsed.text.split("\n")[0]).toBe("etcd Version: 3.7.0");
     expect(parsed.kind === "version" && parsed.text).toMatch(
-      /\nlitecd Version: \d+\.\d+\.\d+\nMember Version: \d+\.\d+\.\d+\n/,
+      /\nlitecd Version: \d+\.\d+\.\d+(?:-dev)?\nMember Version: \d+\.\d+\.\d+\n/,
     );
   });
 

@@ -99,6 +99,7 @@ describe("/version", () => {
       etcdcluster: "3.7.0",
       storage: "3.7.0",
       litecd: litecdVersion,
+      litecdcommit: "unknown",
     });
   });
 
@@ -465,11 +466,11 @@ describe("compared with a real etcd", () => {
     }
   });
 
-  it("has etcd's keys in /version, plus storage and litecd", async () => {
+  it("has etcd's keys in /version, plus storage and those of litecd", async () => {
     await using etcd = await startEtcd();
     const { port } = await start();
     const theirs = await versionKeys(Number(etcd.endpoint.split(":").at(-1)));
     expect(theirs).toEqual(["etcdserver", "etcdcluster"]);
-    expect(await versionKeys(port)).toEqual([...theirs, "storage", "litecd"]); // etcd has storage since 3.6
+    expect(await versionKeys(port)).toEqual([...theirs, "storage", "litecd", "litecdcommit"]); // etcd has storage since 3.6
   });
 });

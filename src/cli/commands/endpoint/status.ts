@@ -4,7 +4,7 @@ import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, quietFailure } from "../../failure.js";
-import type { EndpointStatus } from "../../output/results.js";
+import type { EndpointStatus, LitecdBuild } from "../../output/results.js";
 import { chosenEndpoints, reportEndpointFailure } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
@@ -15,7 +15,8 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
   static override flags = {
     ...endpointFlags,
     "litecd-version": Flags.boolean({
-      summary: 'also show each member\'s litecd version ("none" for etcd); the VERSION column is the API version',
+      summary:
+        'also show each member\'s litecd version and commit ("none" for etcd); the VERSION column is the API version',
     }),
   };
 
@@ -26,9 +27,9 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
     for (const endpoint of await chosenEndpoints(session)) {
       try {
         const status = await session.raw.maintenance.status({}, session.at(endpoint, session.deadline()));
-        const litecdVersion = given["litecd-version"] ? await readLitecdVersion(session, endpoint) : undefined;
-        isFailed ||= litecdVersion === unknownVersion;
-        endpoints.push({ endpoint, status, litecdVersion });
+        const build = given["litecd-version"] ? await readLitecdBuild(session, endpoint) : undefined;
+        isFailed ||= build === unreadableBuild;
+        endpoints.push({ endpoint, status, build });
       } catch (error) {
         isFailed = true;
         await reportEndpointFailure(session, `Failed to get the status of endpoint ${endpoint}`, error);
@@ -44,24 +45,33 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
   }
 }
 
-const unknownVersion = "unknown";
+const unreadableBuild: LitecdBuild = { version: "unknown", commit: "unknown" };
 
 /**
- * Reads the litecd version from the HTTP path `/version`, because the Status RPC has no field for the litecd version. Every release serves
- * that path. On failure, prints the error to stderr and returns "unknown".
+ * Reads the litecd version and commit from the HTTP path `/version`, because the Status RPC has no fields for them. Every release serves
+ * that path, but 1.0.0 has no commit. On failure, prints the error to stderr and returns `unreadableBuild`.
  */
-async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
+async function readLitecdBuild(session: Session, endpoint: string): Promise<LitecdBuild> {
   const { readPage } = await import("../../../admin/members/http-pages.js");
   try {
     const { text } = await readPage(session.web(endpoint), "/version", session.deadline().timeoutMs);
-    const { etcdserver, litecd = "none" } = JSON.parse(text) as Readonly<Record<string, unknown>>;
-    if (etcdserver !== undefined && typeof litecd === "string" && /^[\w.+-]+$/.test(litecd)) return litecd;
+    const {
+      etcdserver,
+      litecd: version = "none",
+      litecdcommit,
+    } = JSON.parse(text) as Readonly<Record<string, unknown>>;
+    const commit = litecdcommit ?? (version === "none" ? "none" : "unknown");
+    if (etcdserver !== undefined && isPlainWord(version) && isPlainWord(commit)) return { version, commit };
     throw new Error("the response has no valid version");
   } catch (error) {
     const { message } = session.failure(error, ExitCode.Error);
     await writeError(`Failed to get the litecd version of endpoint ${endpoint} from /version (${message})`);
-    return unknownVersion;
+    return unreadableBuild;
   }
+}
+
+function isPlainWord(value: unknown): value is string {
+  return typeof value === "string" && /^[\w.+-]+$/.test(value);
 }
 
 /** Timeout for fetching member names. It is short because names are optional: without them, the table shows endpoints. */
