@@ -132,7 +132,7 @@ export const suites: readonly Suite[] = [
   },
   { name: "cli", stage: "busy", files: take("cli admin"), env: onBinary },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
-  { name: "browser", stage: "busy", files: take("console"), env: onBinary },
+  { name: "browser", stage: "busy", files: take("console site"), env: onBinary },
   { name: "sdk", stage: "waiting", files: sdk, env: onBinary },
   {
     name: "sdk-on-grpc-js",

@@ -52,9 +52,17 @@ export class Page {
       ...(this.isExported(declaration) ? [] : [originNote(declaration)]),
       ...(linked.length === 0 ? [] : [`Types: ${linked.join(", ")}`]),
       ...(properties.length === 0 ? [] : [properties.join("\n")]),
-      ...methodsOf(declaration).flatMap((method) => [`### ${headingOf(method)}`, ...renderDescription(method)]),
+      ...methodsOf(declaration).flatMap((method) => [
+        `### ${escapeBrackets(headingOf(method))}`,
+        ...renderDescription(method),
+      ]),
     ];
   }
+}
+
+/** The heading of a method that is named by a symbol, such as `[hasInstance]()`, would otherwise be an empty link. */
+function escapeBrackets(heading) {
+  return heading.replaceAll(/[[\]]/g, "\\$&");
 }
 
 /** Returns the anchor that GitHub generates for a heading. */

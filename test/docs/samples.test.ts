@@ -21,10 +21,15 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
+/** `litecd` has all exports of `litecd-client`. test/package/client-package.test.ts runs such programs with the real package. */
+function onLocalBuild(code: string): string {
+  return code.replaceAll('from "litecd-client', 'from "litecd');
+}
+
 /** Runs a program against a new server, and resolves with its stdout. */
 async function run({ name, language, code }: Sample): Promise<string> {
   await using server = await startTestServer();
-  const source = code.replaceAll("127.0.0.1:2379", server.endpoint);
+  const source = onLocalBuild(code).replaceAll("127.0.0.1:2379", server.endpoint);
   const options = { loader: "ts", target: "node20", format: "esm", supported: { "top-level-await": true } } as const;
   const program = join(directory, `${name.replaceAll(/[^\w]/g, "-")}.mjs`);
   writeFileSync(program, language === "js" ? source : (await transform(source, options)).code);
@@ -50,7 +55,7 @@ describe.each(filesWithPrograms)("%s", (file) => {
 async function compile(samples: readonly Sample[]): Promise<string> {
   const programs = samples.map(({ name, code }) => {
     const program = join(directory, `${name.replaceAll(/[^\w]/g, "-")}.mts`);
-    writeFileSync(program, code);
+    writeFileSync(program, onLocalBuild(code));
     return program;
   });
   const options = [

@@ -66,10 +66,9 @@ const variables: Readonly<Record<string, { readonly pattern: string; readonly is
     isStable: false,
   },
   size: { pattern: String.raw`\b\d+(?:\.\d+)? (?:kB|MB)|(?<=bytes=)\d+`, isStable: false },
-  process: { pattern: String.raw`(?<=process )\d+(?:, the leader)?`, isStable: false },
+  process: { pattern: String.raw`(?<=process |kill -9 )\d+`, isStable: true },
   directory: { pattern: String.raw`(?<=The data is in )/\S+`, isStable: false },
   hash: { pattern: String.raw`\b[0-9a-f]{1,8}(?=, \d+, \d+, )`, isStable: false },
-  version: { pattern: String.raw`(?<=litectl\.)\d+\.\d+\.\d+(?:-dev)?`, isStable: false },
 };
 const variablePattern = new RegExp(
   Object.entries(variables)
@@ -111,7 +110,8 @@ export class Substitutions {
 }
 
 function maskVariables(text: string): string {
-  return text.replace(variablePattern, (...found) => {
+  // Any member of a development cluster can win its first election.
+  return text.replaceAll(", the leader)", ")").replace(variablePattern, (...found) => {
     const groups = found.at(-1) as Record<string, string | undefined>;
     return `<${Object.keys(groups).find((kind) => groups[kind] !== undefined)}>`;
   });

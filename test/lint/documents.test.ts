@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { readPage, root, writtenPages } from "../docs/pages.js";
+import { proseWords, readPage, root, writtenPages } from "../docs/pages.js";
 
 const documents = [
   "README.md",
@@ -66,6 +66,16 @@ describe.each(documents)("%s", (name) => {
   it("mentions only scripts that are in package.json", () => {
     expect(scriptsIn(text).filter((script) => !scripts.includes(script))).toEqual([]);
   });
+});
+
+it("docs/README.md lists every page, so that the site has it", () => {
+  const listed = [...readPage("docs/README.md").matchAll(/^- \[.+?\]\((.+?)\)/gm)].map(([, link]) => `docs/${link}`);
+  expect(writtenPages.filter((page) => !listed.includes(page))).toEqual(["docs/README.md"]);
+});
+
+it("a guide has at most 900 words, except the troubleshooting page, which is for look-up", () => {
+  const guides = writtenPages.filter((page) => /^docs\/(?:guides|start)\//.test(page));
+  expect(guides.filter((page) => proseWords(readPage(page)).length > 900)).toEqual(["docs/guides/troubleshooting.md"]);
 });
 
 describe("document parsing", () => {

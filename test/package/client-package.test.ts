@@ -7,6 +7,7 @@ import { build } from "esbuild";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { litecdVersion } from "../../src/base/versions.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
+import { readSamples } from "../docs/samples.js";
 import { clientProject, linkedProject, type Project, root } from "./installed.js";
 import { entries as allEntries, programs, typeErrors } from "./typed-programs.js";
 
@@ -199,4 +200,11 @@ describe("litecd-client beside litecd", () => {
     const lines = (await printed(both, `${own}.mjs`, code)).trimEnd().split("\n");
     expect(lines).toEqual(["true", "YQ==", "true,true,false,false", "true", "true", "1 0 false", "undefined"]);
   });
+});
+
+it("runs the first programs of the docs, beside litecd", async () => {
+  const samples = readSamples(root, "docs/start/first-program.md");
+  expect(samples).toHaveLength(2);
+  for (const [at, { code, prints = "" }] of samples.entries())
+    expect(await printed(both, `first-${at}.mjs`, code.replace('"http://127.0.0.1:2379"', "endpoints"))).toBe(prints);
 });

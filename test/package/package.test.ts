@@ -123,7 +123,7 @@ describe("the tarball", () => {
     const built =
       /^dist\/(?:cli\/[\w/-]+\.js|common\/\w+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|types\/(?:proto|src\/(?:base|client|runtime|server|serving))\/.*\.d\.ts)$/;
     const read =
-      /^(?:docs\/(?:api\/.*|(?:guides|reference)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
+      /^(?:docs\/(?:api\/.*|(?:guides|reference|start)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
     const copied =
       /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|(?:package|oclif\.manifest)\.json)$/;
     const expected = [started, built, read, copied];

@@ -84,8 +84,10 @@ describe.each(readdirSync(folder))("the workflow %s", (name) => {
   it("has read-only permissions, does not persist credentials, and has a timeout", () => {
     expect(permissions).toEqual({ contents: "read" });
     for (const job of Object.values(jobs)) {
-      expect(job.permissions).toBe(undefined);
       expect(job["timeout-minutes"]).toBeLessThanOrEqual(90);
+      // The job that may publish the site runs none of the project's code or packages.
+      if (job.steps.every(({ uses }) => uses?.startsWith("actions/deploy-pages@"))) continue;
+      expect(job.permissions).toBeOneOf([undefined, { contents: "read", pages: "read" }]);
       const checkout = job.steps.find(({ uses }) => uses?.startsWith("actions/checkout@"));
       expect(checkout?.with?.["persist-credentials"]).toBe(false);
     }

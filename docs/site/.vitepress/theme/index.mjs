@@ -1,0 +1,5 @@
+/** VitePress's default theme. */
+import DefaultTheme from "vitepress/theme";
+import "./style.css";
+
+export default DefaultTheme;
