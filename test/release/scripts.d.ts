@@ -31,3 +31,11 @@ declare module "*/release/notes.mjs" {
 declare module "*/release/preflight.mjs" {
   export function checkClone(folder: string): string | undefined;
 }
+
+declare module "*/release/version.mjs" {
+  export function checkVersion(folder: string): string | undefined;
+}
+
+declare module "*/bundle/commit.mjs" {
+  export function findCommit(): string;
+}
