@@ -23,6 +23,7 @@ jobs:
           - toolchains
           - proxied
           - standalone
+          - site
           - node-20
           - node-22
           - node-24
