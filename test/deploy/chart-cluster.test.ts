@@ -1,4 +1,4 @@
-/** Runs the Helm chart's rendered pods in network namespaces, through the procedures of docs/guides/deployment.md. */
+/** Runs the Helm chart's rendered pods in network namespaces, through the procedures of the deployment guides. */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";

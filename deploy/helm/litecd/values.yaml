@@ -1,4 +1,4 @@
-# docs/guides/deployment.md describes how to bootstrap, scale and restore the cluster.
+# docs/guides/deployment.md describes how to bootstrap the cluster, and docs/guides/kubernetes.md how to scale and restore it.
 
 image:
   # Required. Build the image from deploy/Dockerfile, and push it to a registry that the nodes can reach.
