@@ -104,7 +104,17 @@ const usage: readonly Remedy[] = [
       `--${name.toLowerCase().replaceAll("_", "-")} and ${variable} are both set. Remove the flag, or run: unset ${variable}`,
   ],
   [/^required flag\(s\) (.*) not set$/, (_, failed) => `Run ${help(failed)} for a description of the flags.`],
-  ["unsupported output format", (_, failed) => choiceHint("--write-out", failed.format, formats)],
+  [
+    "unsupported output format",
+    (_, failed) => `${choiceHint("--write-out", failed.format, formats)}\nOnly some commands support table and wide.`,
+  ],
+  [
+    /^accepts 1 arg\(s\), received|for "etcd(?:ctl|utl) completion"$/,
+    (_, failed) =>
+      failed.path.includes("completion")
+        ? "Name one shell: bash, zsh, fish or powershell."
+        : `Run ${help(failed)} for details.`,
+  ],
   [/ not supported as output format$/, "Use -w json, which works with every command that prints a response."],
   [/^bad sort order (.*)$/s, ([, typed = ""]) => choiceHint("--order", typed, ["ASCEND", "DESCEND"])],
   [

@@ -85,7 +85,7 @@ export function resolveCommand(config: Config, argv: readonly string[]): Resolve
 
 /**
  * Returns the name for error messages, if the topic at `path` acts as a program. A program fails on an unknown subcommand. Other topics
- * only show their help, as in etcdctl.
+ * show their help and succeed, as in etcdctl, but also print a warning.
  */
 export function programName(path: readonly string[]): string | undefined {
   return programNames.get(path.join(":"));
@@ -94,6 +94,7 @@ export function programName(path: readonly string[]): string | undefined {
 const programNames: ReadonlyMap<string, string> = new Map([
   ["", "etcdctl"],
   ["utl", "etcdutl"],
+  ["backup", "litectl backup"],
   ["cert", "litectl cert"],
   ["context", "litectl context"],
   ["token", "litectl token"],

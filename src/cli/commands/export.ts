@@ -7,6 +7,7 @@ import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/files/file-names.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
@@ -55,6 +56,10 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
       if (format === "dir" && file === undefined) throw badArguments("--format dir needs the name of a folder");
       checkPrefixEnd(prefix);
     }
+    if (file?.endsWith("/") && format !== "dir")
+      throw badArguments(
+        `${file} is not a file name; to export the keys below a prefix, use --prefix=${shellQuote(file)}`,
+      );
     const named = this.given.has("format") ? undefined : formatByName(file ?? "");
     if (named !== undefined && named !== "json")
       await writeError(`Warning: ${file} is written as JSON Lines. To write a configuration file, set --format.`);

@@ -20,29 +20,32 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
   const typedName = isStderrInteractive() ? ["litectl", ...path].join(" ") : program;
   await writeError(
-    `Error: unknown command ${goQuote(word)} for "${program}"${hint}\nRun '${typedName} --help' for usage.`,
+    `Error: unknown command ${goQuote(word)} for "${typedName}"${hint}\nRun '${typedName} --help' for usage.`,
   );
 };
 
-/** On a terminal, names the subcommand of `path` that is closest to `word`. `parent` holds the words typed before it. */
+/** Names the subcommand of `path` that is closest to `word`. `parent` holds the words typed before it. */
 export async function hintUnknownCommand(
   config: Config,
   { path, parent, word }: { path: readonly string[]; parent: readonly string[]; word: string },
 ): Promise<void> {
-  if (!isStderrInteractive()) return;
   const { unknownCommandHint } = await import("../advice/error-hints.js");
   const known = subcommands(config, path).map(({ name }) => name);
   await writeError(unknownCommandHint(word, ["litectl", ...parent].join(" "), known));
 }
 
-/** Maps command names from shells and other stores to the litectl command to suggest. */
+/** Maps command names from shells, other stores and the server to the command to suggest. */
 const familiarNames: ReadonlyMap<string, string> = new Map([
   ["cat", "get"],
   ["cp", "copy"],
   ["ctx", "context"],
   ["delete", "del"],
+  ["health", "endpoint health"],
+  ["init", "litecd init"],
+  ["join", "litecd join"],
   ["ls", "tree"],
   ["mv", "move"],
   ["rm", "del"],
   ["set", "put"],
+  ["status", "endpoint status"],
 ]);

@@ -183,12 +183,19 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
   }
   if (rest[0] === "init" || rest[0] === "join")
     throw new ConfigError(`${rest[0]} must come first: litecd ${rest[0]} [flags]`);
-  if (rest[0] !== undefined) {
-    const advice =
-      rest.length === argv.length ? "the commands are init, join, gateway and grpc-proxy" : "litecd takes only flags";
-    throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: ${advice}`);
-  }
+  if (rest[0] !== undefined)
+    throw new ConfigError(
+      `unexpected argument ${JSON.stringify(rest[0])}: ${argumentAdvice(argv.at(-rest.length - 1), rest[0])}`,
+    );
   return "start";
+}
+
+/** `previous` is the word before the unexpected `word`, or undefined if that is the first. */
+function argumentAdvice(previous: string | undefined, word: string): string {
+  if (previous === "--dev") return "--dev takes the number of members, such as 3";
+  if (previous !== undefined) return "litecd takes only flags";
+  if (word === "version" || word === "help") return `use litecd --${word}`;
+  return "the commands are init, join, gateway and grpc-proxy; to read and write keys, use litectl";
 }
 
 /** Sets one flag. If the flag was given without `=value` and takes a value, consumes that value from `rest` (the remaining arguments). */

@@ -136,8 +136,11 @@ const usage: readonly Row[] = [
     "ETCDCTL_USER",
     "--user and ETCDCTL_USER are both set. Remove the flag, or run: unset ETCDCTL_USER",
   ],
-  ["ls", 'Error: unknown command "ls" for "etcdctl"', "Did you mean this?\n\ttree\n"],
-  ["ctx use prod", 'Error: unknown command "ctx" for "etcdctl"', "Did you mean this?\n\tcontext\n"],
+  ["ls", 'Error: unknown command "ls"', "Did you mean this?\n\ttree\n"],
+  ["status", 'Error: unknown command "status"', "Did you mean this?\n\tendpoint status\n"],
+  ["init", 'Error: unknown command "init"', "Did you mean this?\n\tlitecd init\n"],
+  ["completion bsh", 'Error: invalid argument "bsh" for "etcdctl completion"', "bash, zsh, fish or powershell"],
+  ["ctx use prod", 'Error: unknown command "ctx"', "Did you mean this?\n\tcontext\n"],
   [
     "utl defrag",
     'Error: required flag(s) "data-dir" not set',
@@ -410,14 +413,27 @@ describe("without a terminal", () => {
     },
   );
 
-  it("fails on an unknown subcommand of a group that etcdctl does not have", async () => {
-    const { exitCode, stderr } = await litectl(["context", "switch", "prod"]);
-    expect([exitCode, stderr.split("\n")[0]]).toEqual([1, 'Error: unknown command "switch" for "litectl context"']);
+  const groupsOfEtcd = "alarm auth check downgrade endpoint lease member role snapshot user utl".split(" ");
+  const ownGroups = [...new Set(commands.flatMap(({ path }) => (path.length > 1 ? path.slice(0, 1) : [])))].filter(
+    (name) => !groupsOfEtcd.includes(name),
+  );
+  it.each(ownGroups)("fails on an unknown subcommand of %s, which etcdctl does not have", async (group) => {
+    const { exitCode, stderr } = await litectl([group, "verfy", "prod"]);
+    expect([exitCode, stderr.split("\n")[0]]).toEqual([1, `Error: unknown command "verfy" for "litectl ${group}"`]);
   });
 
-  it("reports an unknown help topic on stderr, but not an unknown subcommand", async () => {
+  it("reports an unknown help topic with etcdctl's text", async () => {
     await expect(litectl(["help", "memer"])).resolves.toMatchObject({ stderr: "Unknown help topic [`memer`]\n" });
-    await expect(litectl(["member", "lst"])).resolves.toMatchObject({ exitCode: 0, stderr: "" });
+  });
+
+  it("exits with 0 for an unknown subcommand of etcdctl's groups, as etcdctl does, but reports it", async () => {
+    const { exitCode, stderr } = await litectl(["snapshot", "svae", "backup.db"]);
+    expect([exitCode, stderr]).toEqual([0, expect.stringMatching(/svae.*litectl snapshot save/s)]);
+  });
+
+  it("refuses to export to a name that looks like a prefix", async () => {
+    const { exitCode, stderr } = await litectl(["export", "config/"]);
+    expect([exitCode, stderr]).toEqual([128, expect.stringContaining("use --prefix=config/")]);
   });
 });
 

@@ -22,6 +22,8 @@ describe("a command line", () => {
 
   it("does not use the next argument as the value of a boolean flag", () => {
     expect(errorOf("--pre-vote false")).toBe('1 unexpected argument "false": litecd takes only flags');
+    expect(errorOf("version")).toBe('1 unexpected argument "version": use litecd --version');
+    expect(errorOf("put a b")).toContain("to read and write keys, use litectl");
   });
 
   it("rejects an unknown flag by name, with exit code 2", () => {

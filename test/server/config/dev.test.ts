@@ -39,7 +39,7 @@ describe("--dev", () => {
   it.each([
     ["--dev 0", "2 --dev=0: must be an integer from 1 to 9"],
     ["--dev=x", "2 --dev=x: must be an integer from 1 to 9"],
-    ["--dev three", `1 unexpected argument "three": litecd takes only flags`],
+    ["--dev three", `1 unexpected argument "three": --dev takes the number of members, such as 3`],
     ["--dev 3 --name a", "1 --name cannot be used with --dev, which chooses names and addresses itself"],
     [
       "--dev --initial-cluster a=http://h:1",
