@@ -80,6 +80,7 @@ for (const system of requested.length === 0 ? [own] : requested) await make(syst
 async function make(system) {
   const directory = join(out, system);
   const code = join(directory, "code");
+  console.error(`Building ${directory}, which takes a minute or two`);
   await rm(directory, { recursive: true, force: true });
   await mkdir(directory, { recursive: true });
   const runtime = runtimeFor(system);
@@ -141,6 +142,7 @@ async function make(system) {
   const native = ["better-sqlite3", "node-addon-api", "node-api-headers", `@oven/bun-${systems[system].runtime}`];
   for (const name of native) inside.add(join(modules, name));
   await writeFile(join(directory, "packages.json"), `${JSON.stringify([...inside].toSorted(), undefined, 2)}\n`);
+  console.log(`The programs are in ${directory}`);
 }
 
 /** Returns esbuild's metafile, which lists the modules that the entry points import. */

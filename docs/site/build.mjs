@@ -3,12 +3,12 @@
  * `npm run site`: builds the documentation site into dist/site. `--serve` then serves it on this machine, and `--out DIR` selects another
  * folder. LITECD_SITE_BASE is the path at which the site will be published, such as /litecd.
  */
-import { cpSync, rmSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { cpSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { preview } from "vite";
 import { build } from "vitepress";
-import { copies, root, sitePaths } from "./pages.mjs";
+import { copies, copyPath, readMarkdown, root, sources } from "./pages.mjs";
 
 const options = { serve: { type: "boolean" }, out: { type: "string", default: join(root, "dist/site") } };
 const { serve, out } = parseArgs({ options }).values;
@@ -17,7 +17,12 @@ const outDir = resolve(out);
 
 try {
   rmSync(copies, { recursive: true, force: true });
-  for (const path of [...sitePaths.keys(), "docs/console.png"]) cpSync(join(root, path), join(copies, path));
+  cpSync(join(root, "docs/console.png"), join(copies, "docs/console.png"));
+  for (const source of sources) {
+    const copy = join(copies, copyPath(source));
+    mkdirSync(dirname(copy), { recursive: true });
+    writeFileSync(copy, readMarkdown(source));
+  }
   await build(import.meta.dirname, { base, outDir });
 } finally {
   rmSync(copies, { recursive: true, force: true });

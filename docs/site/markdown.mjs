@@ -1,13 +1,6 @@
 /** Makes the site render the repository's Markdown as GitHub does, and resolves its links. */
-import { existsSync, statSync } from "node:fs";
-import { join, posix, relative } from "node:path";
-import { copies, pageUrl, root } from "./pages.mjs";
-
-/** The files other than pages that the pages link to, such as example programs. The build copies them into the site. */
-export const linkedFiles = new Set();
-
-/** With this suffix, a browser shows a file instead of downloading it. */
-export const fileUrl = (source) => `/files/${source}.txt`;
+import { posix, relative } from "node:path";
+import { copies, pageUrl } from "./pages.mjs";
 
 export function configureMarkdown(markdown) {
   markdown.core.ruler.push("repository-links", ({ tokens, env }) => {
@@ -35,11 +28,28 @@ function resolveLink(link, page) {
   const [path, anchor] = link.split("#");
   const source = posix.join(posix.dirname(page), path);
   const url = pageUrl(source);
-  if (url !== undefined) return anchor === undefined ? url : `${url}#${anchor}`;
-  if (source.endsWith(".md"))
-    throw new Error(`${page} links to ${source}, which is not a page: list it in docs/README.md`);
-  if (!existsSync(join(root, source)) || !statSync(join(root, source)).isFile())
-    throw new Error(`${page} links to ${source}, which is not a file`);
-  linkedFiles.add(source);
-  return fileUrl(source);
+  if (url === undefined) throw new Error(`${page} links to ${source}, which is not a page: list it in docs/README.md`);
+  return anchor === undefined ? url : `${url}#${anchor}`;
+}
+
+/** A Shiki transformer that makes the copy button of a `console` block copy only the commands, without their prompts and output. */
+export const copyOnlyCommands = {
+  code(block) {
+    if (this.options.lang !== "console") return;
+    const lines = this.source.split("\n");
+    let isCommand = false;
+    block.children = block.children
+      .filter(({ type }) => type === "element")
+      .map((line, at) => {
+        isCommand = lines[at].startsWith("$ ") || (isCommand && /^>(?: |$)/.test(lines[at]));
+        const end = { type: "text", value: at === lines.length - 1 ? "" : "\n" };
+        if (!isCommand) return { ...line, children: [notCopied([...line.children, end])] };
+        const command = { type: "text", value: lines[at].slice(2) };
+        return { ...line, children: [notCopied([{ type: "text", value: lines[at].slice(0, 2) }]), command, end] };
+      });
+  },
+};
+
+function notCopied(children) {
+  return { type: "element", tagName: "span", properties: { class: "vp-copy-ignore" }, children };
 }

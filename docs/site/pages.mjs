@@ -28,15 +28,32 @@ const apiPages = readdirSync(join(root, "docs/api"))
   .filter((source) => source !== apiIndex)
   .map((source) => ({ text: /^# (.*)/m.exec(read(source))[1], source }));
 
-const sources = [...groups.flatMap(({ pages }) => pages), ...apiPages].map(({ source }) => source);
+/** Each example program is a page too. */
+const programs = readdirSync(join(root, "examples"), { recursive: true, encoding: "utf8" })
+  .map((path) => `examples/${path.replaceAll("\\", "/")}`)
+  .filter((path) => /\.m?js$/.test(path) && !path.includes("/node_modules/"));
 
-/** Maps each source to its path in the site. The first page is the home page. */
+export const sources = [
+  ...[...groups.flatMap(({ pages }) => pages), ...apiPages].map(({ source }) => source),
+  ...programs,
+];
+
+/** Returns the path of a source's copy, which must be a Markdown file. */
+export const copyPath = (source) => (source.endsWith(".md") ? source : `${source}.md`);
+
+/** Returns the Markdown of a page. The site renders no HTML, so it would show a generator's comment as text. */
+export function readMarkdown(source) {
+  if (source.endsWith(".md")) return read(source).replace(/^<!--.*-->\s*/, "");
+  return `---\nsearch: false\nprev: false\nnext: false\n---\n\n# ${source}\n\n\`\`\`\`js\n${read(source)}\`\`\`\`\n`;
+}
+
+/** Maps each copy to its path in the site. The first page is the home page. */
 export const sitePaths = new Map(
-  sources.map((source, at) => [
-    source,
+  sources.map(copyPath).map((path, at) => [
+    path,
     at === 0
       ? "index.md"
-      : source
+      : path
           .replace(/^docs\//, "")
           .replace("README", "index")
           .toLowerCase(),
@@ -45,7 +62,7 @@ export const sitePaths = new Map(
 
 /** Returns the URL of a page below the site's base, or undefined if `source` is not a page. */
 export function pageUrl(source) {
-  const path = sitePaths.get(source);
+  const path = sitePaths.get(copyPath(source));
   return path === undefined ? undefined : `/${path.replace(/\.md$/, ".html").replace(/index\.html$/, "")}`;
 }
 

@@ -7,7 +7,7 @@ export type Term = readonly [name: string, meaning: string];
 
 export const litecdDescription = `
 litecd runs one member of a replicated key-value store with the etcd v3 API. It uses Raft for consensus and SQLite for storage. It
-accepts etcd's flags, and clients for etcd 3.5 and later work with it.
+accepts etcd's flags, and etcd v3 clients work with it unchanged.
 
 A flag marked "ignored" configures a part of etcd that litecd does not have.`;
 

@@ -106,9 +106,43 @@ describe.skipIf(!hasBrowser)("the site", { timeout: 120_000 }, () => {
     expect(tab.problems).toEqual([]);
   });
 
+  it("shows no comment of a generator", () => {
+    expect(pages.filter((page) => readFileSync(join(site, page), "utf8").includes("&lt;!--"))).toEqual([]);
+  });
+
+  it("copies only the commands of a console session", async () => {
+    await using tab = await openTab(screens[0]);
+    await tab.page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+    await tab.visit("start/first-key.html");
+    const block = tab.page.locator(".language-console").first();
+    expect(await block.locator("code").textContent()).toMatch(/^\$ litectl put greeting hello\nOK\n/);
+    await block.getByRole("button").click();
+    const copied = () => tab.page.evaluate("navigator.clipboard.readText()");
+    await expect.poll(copied).toBe("litectl put greeting hello\nlitectl get greeting\n");
+  });
+
+  it.each([
+    ["createClient", "api/client.html#createclient"],
+    ["--listen-client-urls", "reference/server-flags.html"],
+    ["litecd_build_info", "reference/metrics.html"],
+  ])("finds the definition of %s first", async (query, target) => {
+    await using tab = await openTab(screens[0]);
+    await tab.visit("");
+    await tab.page.getByRole("button", { name: "Search" }).click();
+    await tab.page.getByRole("combobox").fill(query);
+    expect(await tab.page.getByRole("option").first().getAttribute("href")).toContain(target);
+  });
+
   describe.each(screens)("on $name", (screen) => {
     it("has accessible pages that fit the screen", { timeout: 1_800_000 }, async () => {
-      const sample = ["index.html", "start/first-program.html", "guides/snapshots.html", "api/cache.html", "404.html"];
+      const sample = [
+        "index.html",
+        "start/first-program.html",
+        "guides/snapshots.html",
+        "api/cache.html",
+        "examples/job-runner.mjs.html",
+        "404.html",
+      ];
       await using tab = await openTab(screen);
       for (const path of isNightly ? pages : sample) {
         await tab.visit(path);
