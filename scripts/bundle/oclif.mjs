@@ -21,5 +21,10 @@ export async function writeManifest() {
     command.flags = {};
     for (const field of omittedFields) delete command[field];
   }
-  await writeFile("oclif.manifest.json", JSON.stringify(plugin.manifest));
+  // oclif lists the commands in the order in which it finds and loads their files, which varies between builds.
+  const commands = Object.entries(plugin.manifest.commands).toSorted(([left], [right]) => (left < right ? -1 : 1));
+  await writeFile(
+    "oclif.manifest.json",
+    JSON.stringify({ ...plugin.manifest, commands: Object.fromEntries(commands) }),
+  );
 }

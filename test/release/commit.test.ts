@@ -1,6 +1,6 @@
 /** How a build finds its commit, and where the built programs report it. Needs `dist`. */
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -65,7 +65,12 @@ describe("the built programs", () => {
     );
   });
 
-  it("report them in the log, a metric and endpoint status", async () => {
+  it("list their commands in a fixed order, which a reproducible release needs", () => {
+    const names = Object.keys(JSON.parse(readFileSync(join(root, "oclif.manifest.json"), "utf8")).commands);
+    expect(names).toEqual(names.toSorted());
+  });
+
+  it("report the version and the commit in the log, a metric and endpoint status", async () => {
     await using member = await Member.create(litecd);
     await member.start();
     const metrics = await (await fetch(`http://${member.endpoint}/metrics`)).text();
