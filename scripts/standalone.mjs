@@ -55,7 +55,8 @@ const program = {
   minifySyntax: true,
   minifyWhitespace: true,
   // Placeholder paths keep the build directory out of the binary. Packages find no files relative to them.
-  define: { __dirname: '"/"', __filename: '"/"', ...defineCommit() },
+  // Bun also embeds that directory in a program that calls `require.resolve`, which oclif can do without.
+  define: { __dirname: '"/"', __filename: '"/"', "require.resolve": "undefined", ...defineCommit() },
   plugins: [embedPackages],
 };
 /**
@@ -99,6 +100,16 @@ async function make(system) {
   );
   const lazy = { bcryptjs: "bcryptjs", "lazy-packages": join(folder, "lazy-packages.mjs") };
   await build({ ...program, entryPoints: lazy, outdir: code });
+  // Bun would embed the build directory for the paths that grpc-js derives from `__dirname`, so it gets a bundle without them.
+  const grpcJs = "node_modules/@grpc/grpc-js";
+  await build({
+    ...program,
+    splitting: false,
+    format: "cjs",
+    entryPoints: { index: "@grpc/grpc-js" },
+    outdir: join(code, grpcJs),
+  });
+  await writeFile(join(code, grpcJs, "package.json"), '{ "type": "commonjs" }');
   await copySources(code);
   await writeFile(join(code, "sqlite.js"), sqliteEntry(system, modules));
   const assets = ["package.json", "oclif.manifest.json", "dist/console", "man"];

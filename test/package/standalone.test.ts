@@ -8,6 +8,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { copyFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { Agent, type IncomingMessage, request } from "node:http";
+import { createServer } from "node:http2";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
@@ -103,6 +104,35 @@ async function rangesOfferingUpgrades(port: number): Promise<readonly unknown[]>
 }
 
 describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot with only the C library", () => {
+  it("does not contain its build directory, so that another clone builds the same bytes", async () => {
+    expect((await readFile(join(chrootDir, "bin/litecd"))).includes(join(root, "dist/single"))).toBe(false);
+  });
+
+  it("exports traces with its bundled grpc-js", async () => {
+    const [client = 0, peer = 0, port = 0] = await freePorts(3);
+    const paths: unknown[] = [];
+    const collector = createServer(({ url }, response) => {
+      paths.push(url);
+      response.setHeader("content-type", "application/grpc");
+      response.addTrailers({ "grpc-status": "0" });
+      response.end(Buffer.alloc(5));
+    }).listen(port, "127.0.0.1");
+    onTestFinished(() => void collector.close());
+    const flags = [
+      "--data-dir=/data/traced",
+      `--listen-client-urls=http://127.0.0.1:${client}`,
+      `--advertise-client-urls=http://127.0.0.1:${client}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+      "--enable-distributed-tracing",
+      `--distributed-tracing-address=127.0.0.1:${port}`,
+      "--distributed-tracing-sampling-rate=1000000",
+    ];
+    const server = await start(flags, /ready to serve client requests/);
+    await inChroot("/bin/litectl", `--endpoints=127.0.0.1:${client}`, "put", "greeting", "hello");
+    expect(await server.end()).toBe(0);
+    expect(paths).toContain("/opentelemetry.proto.collector.trace.v1.TraceService/Export");
+  });
+
   it("serves requests, and saves and restores a snapshot", async () => {
     const [client = 0, peer = 0] = await freePorts(2);
     const flags = (dir: string) => [
