@@ -85,7 +85,7 @@ export function resolveCommand(config: Config, argv: readonly string[]): Resolve
 
 /**
  * Returns the name for error messages, if the topic at `path` acts as a program. A program fails on an unknown subcommand. Other topics
- * show their help and succeed, as in etcdctl, but also print a warning.
+ * only show their help, as in etcdctl.
  */
 export function programName(path: readonly string[]): string | undefined {
   return programNames.get(path.join(":"));

@@ -5,7 +5,7 @@ import { resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { subcommands } from "../command-line/subcommands.js";
 import { hintUnknownCommand } from "../hooks/command-not-found.js";
 import { showHelp } from "../program.js";
-import { isStderrInteractive, writeError } from "../terminal/streams.js";
+import { writeError } from "../terminal/streams.js";
 
 export default class Help extends BaseCommand<typeof Help> {
   static override summary = "Help about any command";
@@ -29,6 +29,6 @@ export default class Help extends BaseCommand<typeof Help> {
     }
     await writeError(`Unknown help topic [${this.argv.map((typed) => `\`${typed}\``).join(" ")}]`);
     await showHelp(this.config, program);
-    if (isStderrInteractive()) await hintUnknownCommand(this.config, { path: program, parent, word });
+    await hintUnknownCommand(this.config, { path: program, parent, word });
   }
 }

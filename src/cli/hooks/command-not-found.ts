@@ -1,19 +1,26 @@
 /** oclif's `command_not_found` hook: reports an unknown subcommand and suggests similar ones. */
 import type { Config, Hook } from "@oclif/core/interfaces";
 import { goQuote } from "../../base/go/go-formats.js";
-import { closestFirst, suggestions } from "../../base/text/did-you-mean.js";
+import { closestFirst, closestMatch, suggestions } from "../../base/text/did-you-mean.js";
 import { isPrimary, programName } from "../command-line/etcdctl-grammar.js";
 import { subcommands } from "../command-line/subcommands.js";
+import { ExitCode, Failure } from "../failure.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";
 
 /** `id` is the topic, which is empty at the top level, and `argv` holds the unknown word. */
 export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word = ""] = [] }) => {
   const path = id === "" ? [] : id.split(":");
   const program = programName(path);
+  const names = subcommands(config, path).map(({ name }) => name);
+  const closest = closestMatch(word, names);
+  if (ownSubcommands.has(`${id} ${closest}`))
+    throw new Failure(
+      ExitCode.Error,
+      `unknown command ${goQuote(word)} for "litectl ${id}"; did you mean '${closest}'?`,
+    );
   if (program === undefined) return hintUnknownCommand(config, { path, parent: path, word });
   // Scripts get etcdctl's exact text.
   const familiar = isStderrInteractive() && id === "" ? familiarNames.get(word) : undefined;
-  const names = subcommands(config, path).map(({ name }) => name);
   const known = isStderrInteractive() ? names : names.filter((name) => isPrimary(path, name));
   const found = familiar === undefined ? suggestions(word, known) : [familiar];
   const similar = isStderrInteractive() ? closestFirst(word, found) : found;
@@ -24,15 +31,22 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   );
 };
 
-/** Names the subcommand of `path` that is closest to `word`. `parent` holds the words typed before it. */
+/** On a terminal, names the subcommand of `path` that is closest to `word`. `parent` holds the words typed before it. */
 export async function hintUnknownCommand(
   config: Config,
   { path, parent, word }: { path: readonly string[]; parent: readonly string[]; word: string },
 ): Promise<void> {
+  if (!isStderrInteractive()) return;
   const { unknownCommandHint } = await import("../advice/error-hints.js");
   const known = subcommands(config, path).map(({ name }) => name);
   await writeError(unknownCommandHint(word, ["litectl", ...parent].join(" "), known));
 }
+
+/**
+ * litectl's own commands in etcdctl's groups, which succeed with an unknown subcommand. No script for etcdctl has a typo of these, and a
+ * scheduled check with a typo must not pass.
+ */
+const ownSubcommands: ReadonlySet<string> = new Set(["snapshot agent", "snapshot verify"]);
 
 /** Maps command names from shells, other stores and the server to the command to suggest. */
 const familiarNames: ReadonlyMap<string, string> = new Map([

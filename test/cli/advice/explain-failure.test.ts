@@ -426,9 +426,19 @@ describe("without a terminal", () => {
     await expect(litectl(["help", "memer"])).resolves.toMatchObject({ stderr: "Unknown help topic [`memer`]\n" });
   });
 
-  it("exits with 0 for an unknown subcommand of etcdctl's groups, as etcdctl does, but reports it", async () => {
-    const { exitCode, stderr } = await litectl(["snapshot", "svae", "backup.db"]);
-    expect([exitCode, stderr]).toEqual([0, expect.stringMatching(/svae.*litectl snapshot save/s)]);
+  it("only prints the help for an unknown subcommand of etcdctl's groups, as etcdctl does", async () => {
+    await expect(litectl(["member", "lst"])).resolves.toMatchObject({ exitCode: 0, stderr: "" });
+  });
+
+  it.each([
+    ["verfy", "verify"],
+    ["agnet", "agent"],
+  ])("fails on snapshot %s, which means a command that etcdctl does not have", async (typo, name) => {
+    const { exitCode, stderr } = await litectl(["snapshot", typo, "backups"]);
+    expect([exitCode, stderr]).toEqual([
+      1,
+      `Error: unknown command "${typo}" for "litectl snapshot"; did you mean '${name}'?\n`,
+    ]);
   });
 
   it("refuses to export to a name that looks like a prefix", async () => {
