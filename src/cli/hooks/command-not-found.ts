@@ -16,7 +16,7 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   if (ownSubcommands.has(`${id} ${closest}`))
     throw new Failure(
       ExitCode.Error,
-      `unknown command ${goQuote(word)} for "litectl ${id}"; did you mean '${closest}'?`,
+      `unknown command ${goQuote(word)} for "litectl ${id}"; did you mean 'litectl ${id} ${closest}'?`,
     );
   if (program === undefined) return hintUnknownCommand(config, { path, parent: path, word });
   // Scripts get etcdctl's exact text.

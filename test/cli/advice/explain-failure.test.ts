@@ -437,7 +437,7 @@ describe("without a terminal", () => {
     const { exitCode, stderr } = await litectl(["snapshot", typo, "backups"]);
     expect([exitCode, stderr]).toEqual([
       1,
-      `Error: unknown command "${typo}" for "litectl snapshot"; did you mean '${name}'?\n`,
+      `Error: unknown command "${typo}" for "litectl snapshot"; did you mean 'litectl snapshot ${name}'?\n`,
     ]);
   });
 
