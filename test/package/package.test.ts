@@ -164,8 +164,9 @@ describe("the tarball", () => {
     expect(imported.filter((file) => !declarations.includes(file))).toEqual([]);
   });
 
-  it("is smaller than 3.5 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(3_500_000);
+  // The size varies by a few kB with the commit, which determines the names and therefore the order of the chunks.
+  it("is smaller than 3.55 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(3_550_000);
   });
 });
 
