@@ -84,7 +84,7 @@ async function bundleCommonJs(dist, sources, plugins) {
     plugins,
     minifyWhitespace: true,
     // Node prints the source line of an uncaught error. Shorter lines compress less well.
-    lineLimit: 500,
+    lineLimit: 2_000,
     // Worker threads run the ES modules, so paths are resolved relative to dist/lib.
     define: { ...library.define, "import.meta.url": "libraryUrl" },
     banner: {

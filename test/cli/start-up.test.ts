@@ -66,7 +66,7 @@ describe("starting litectl", () => {
     expect(stdout).toBe("greeting\nhello\n");
     expect(files.filter((file) => !/^(?:bin|dist\/cli)\//.test(file))).toEqual([]);
     expect(files.filter((file) => file.includes("/commands/"))).toEqual(["dist/cli/commands/get.js"]);
-    expect(files.length).toBeLessThanOrEqual(81);
+    expect(files.length).toBeLessThanOrEqual(80);
     expect(kibibytes).toBeLessThan(1_050);
     expect(builtins).toContain("net");
     expect(builtins.filter((name) => ["crypto", "http", "http2", "https", "tls"].includes(name))).toEqual([]);

@@ -13,7 +13,6 @@ import { asFailure, ExitCode } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import { findHint, tlsAdvice } from "./error-hints.js";
 import type { FailedLine } from "./failure-diagnostics.js";
-import { prefixHint } from "./prefix-hint.js";
 
 const pauseAdvice =
   "The member stays paused until it has disk space. Free some space, or use another member with --endpoints.";
@@ -80,7 +79,7 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
     if (reasons.length > 0) return reasons;
   }
   for (const text of texts) {
-    const knownHint = prefixHint(text, line.typed) ?? findHint(text, line.circumstances);
+    const knownHint = line.prefixHint(text) ?? findHint(text, line.circumstances);
     if (knownHint === undefined) continue;
     const member = text.includes(status.Timeout.message) ? await pauseOrLostQuorum(line) : undefined;
     if (member !== undefined) return [knownHint, ...member.lines, member.hint];

@@ -19,12 +19,13 @@ import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } fro
 import { type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import type { FailedCommand } from "./error-hints.js";
-import type { TypedCommand } from "./prefix-hint.js";
+import { prefixHint } from "./prefix-hint.js";
 
 /** The parts of a failed command line that could be parsed. */
 export interface FailedLine {
   readonly circumstances: FailedCommand;
-  readonly typed: TypedCommand;
+  /** Returns the corrected command line, if `error` is about a misused `--prefix`. */
+  readonly prefixHint: (error: string) => string | undefined;
   readonly values: GlobalValues;
   /** Flags set on the command line or in the environment. */
   readonly given: ReadonlyMap<string, FlagValue>;
@@ -57,7 +58,13 @@ export async function parseFailedLine(config: Config, argv: readonly string[]): 
       user,
       format,
     },
-    typed: { path, words, table, argumentNames: Object.keys(config.findCommand(path.join(":"))?.args ?? {}) },
+    prefixHint: (error) =>
+      prefixHint(error, {
+        path,
+        words,
+        table,
+        argumentNames: Object.keys(config.findCommand(path.join(":"))?.args ?? {}),
+      }),
     values,
     given,
     hasTarget: conflicts.length === 0,

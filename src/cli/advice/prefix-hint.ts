@@ -6,7 +6,7 @@ import { InputError } from "../../base/go/go-formats.js";
 import { type FlagSyntax, parsePflags } from "../../base/go/pflag.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 
-export interface TypedCommand {
+interface TypedCommand {
   readonly path: readonly string[];
   /** The words of the command line, without those of `path`. */
   readonly words: readonly string[];

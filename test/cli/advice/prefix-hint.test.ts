@@ -1,21 +1,20 @@
 /** Tests the corrected command line that litectl prints when `--prefix` is used in another command's way. */
 import { describe, expect, it } from "vitest";
 import { parseFailedLine } from "../../../src/cli/advice/failure-diagnostics.js";
-import { prefixHint } from "../../../src/cli/advice/prefix-hint.js";
-import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { acceptedFlags, parseCommandLine, resolveCommand } from "../../../src/cli/command-line/etcdctl-grammar.js";
 import { config } from "../oclif-config.js";
 
 /** Returns the suggested command line, without "litectl". */
 async function corrected(argv: readonly string[]): Promise<string | undefined> {
-  const { typed } = await parseFailedLine(config, argv);
+  const { prefixHint } = await parseFailedLine(config, argv);
   const error = await parseError(argv);
   expect(error, "the line is refused").toBeDefined();
-  return prefixHint(error ?? "", typed)?.split("\n  litectl ")[1];
+  return prefixHint(error ?? "")?.split("\n  litectl ")[1];
 }
 
 async function parseError(argv: readonly string[]): Promise<string | undefined> {
-  const { words, table } = (await parseFailedLine(config, argv)).typed;
-  return parseCommandLine(words, table as Parameters<typeof parseCommandLine>[1]).then(
+  const { path, words } = resolveCommand(config, argv);
+  return parseCommandLine(words, await acceptedFlags(config, path)).then(
     () => undefined,
     (error: Error) => error.message,
   );
