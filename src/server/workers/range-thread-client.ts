@@ -7,8 +7,11 @@ import type { RangeWork } from "./range-thread.js";
 import type { StateFileOwner } from "./state-file-owner.js";
 import type { ThreadLink } from "./thread-link.js";
 
-/** Maximum number of `read` calls in flight on the range thread. At this limit, the main thread runs further reads itself. */
-const inFlightMax = 4;
+/**
+ * Maximum number of `read` calls in flight on the range thread. At this limit, the main thread runs further reads itself. It refills the
+ * queue only afterwards, so with a lower limit the range thread would be idle most of the time.
+ */
+const inFlightMax = 8;
 
 interface RangeThreadClientOptions {
   readonly thread: ThreadLink<RangeWork>;

@@ -613,8 +613,8 @@ describe("threads", () => {
     const results: WorkerRangeResult[] = [];
     const submitRange = (): unknown =>
       durable.state.reader.rangeOnWorker?.(range("k", "l"), fromTheStart, (result) => results.push(result));
-    expect(Array.from({ length: 6 }, submitRange)).toEqual([true, true, true, true, false, false]);
-    await expect.poll(() => results, polling).toHaveLength(4);
+    expect(Array.from({ length: 10 }, submitRange)).toEqual([...Array(8).fill(true), false, false]);
+    await expect.poll(() => results, polling).toHaveLength(8);
     expect(submitRange()).toBe(true);
   });
 

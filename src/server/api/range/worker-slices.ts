@@ -6,12 +6,15 @@ import type { ChunkPosition, WorkerRangeResult } from "../../state/types.js";
 import type { ReadCall } from "../local-reads.js";
 
 const largeSliceBytes = 2 ** 20;
+/** For this long after a large slice, fewer slices may be in flight, which bounds their memory and the wait behind them. */
+const afterLarge = { ms: 1000, pendingMax: 4 } as const;
 
 export class WorkerSlices {
   private readonly clock: Clock;
   /** The connections of the slices in flight, oldest first. */
   private readonly pending: string[] = [];
   private wasLarge = false;
+  private lastLargeMs = Number.NEGATIVE_INFINITY;
   private lastEndMs = 0;
 
   constructor(clock: Clock) {
@@ -30,6 +33,8 @@ export class WorkerSlices {
     const connection = connectionId(context);
     if (this.wasLarge && this.pending.some((other) => other !== connection)) return Promise.resolve(undefined);
     const startedMs = this.clock.monotonicMs();
+    if (startedMs - this.lastLargeMs < afterLarge.ms && this.pending.length >= afterLarge.pendingMax)
+      return Promise.resolve(undefined);
     return new Promise((resolve) => {
       const done = (result: WorkerRangeResult): void => {
         const nowMs = this.clock.monotonicMs();
@@ -37,6 +42,7 @@ export class WorkerSlices {
         context.account?.addReadTime(nowMs - Math.max(startedMs, this.lastEndMs));
         this.lastEndMs = nowMs;
         this.wasLarge = result.more || result.pairs.length >= largeSliceBytes;
+        if (this.wasLarge) this.lastLargeMs = nowMs;
         this.pending.shift();
         resolve(result);
       };
