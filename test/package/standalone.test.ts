@@ -17,7 +17,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
-import { createClient } from "../../src/client/index.js";
+import { createClient, op } from "../../src/client/index.js";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
 import { startCredentialService } from "../support/backup/credential-service.js";
@@ -237,7 +237,8 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     // The helper thread computes hashes, and the range thread sorts large ranges.
     expect(await litectl("endpoint", "hashkv")).toMatch(/, \d+/);
     await using etcd = createClient({ endpoints });
-    await Promise.all(Array.from({ length: 3000 }, (_, n) => etcd.put(`many/${n}`, "v")));
+    for (let batch = 0; batch < 30; batch++)
+      await etcd.txn({ then: Array.from({ length: 100 }, (_, n) => op.put(`many/${batch}/${n}`, "v")) });
     const sorted = await litectl("get", "many/", "--prefix", "--sort-by=VALUE", "--print-value-only");
     expect(sorted).toBe("v\n".repeat(3000));
     await server.end();
