@@ -133,6 +133,7 @@ export async function startServerWith(
     metrics: addClientMetrics(metrics),
     slowCallMs: config.slowCallMs,
     limits: config.clientLimits,
+    onHasClients: (hasClients) => member.replica.setHasClients(hasClients),
   });
   const follower: Authentication["follower"] = {
     applied: (batch) => {
@@ -159,10 +160,10 @@ export async function startServerWith(
     security,
     reserve,
     follower,
-    hasClients: () => clients.hasConnections,
     onBatch,
     known,
   });
+  member.replica.setHasClients(false);
   let attached: RunningExtension | undefined;
   try {
     signal.throwIfAborted();

@@ -28,6 +28,8 @@ export interface ClientLoadOptions {
   readonly metrics: ClientMetrics;
   readonly slowCallMs: number;
   readonly limits: ClientLimitsConfig | undefined;
+  /** Called when the first connection opens, and when the last one closes. */
+  readonly onHasClients?: (hasClients: boolean) => void;
 }
 
 const slowRequestsMax = 128;
@@ -76,15 +78,13 @@ export class ClientLoad implements Accounts, Ledger {
   open(remote: string, certificateName: string | undefined): ConnectionAccount {
     const connection = new AccountedConnection(this, remote, certificateName);
     this.connections.add(connection);
+    if (this.connections.size === 1) this.options.onHasClients?.(true);
     return connection;
   }
 
   closed(connection: AccountedConnection): void {
     this.connections.delete(connection);
-  }
-
-  get hasConnections(): boolean {
-    return this.connections.size > 0;
+    if (this.connections.size === 0) this.options.onHasClients?.(false);
   }
 
   methodAt(path: string): MethodKind {

@@ -69,8 +69,6 @@ export interface MemberOptions {
   readonly onBatch?: ((batch: AppliedBatch) => void) | undefined;
   /** Notified of each applied batch and each installed snapshot, before the waiting calls get their responses. */
   readonly follower?: AppliedListener;
-  /** See `ReplicaOptions.hasClients`. */
-  readonly hasClients?: () => boolean;
   readonly security: Security;
   /** If given, replaces the bootstrap flags. */
   readonly known?: KnownCluster | undefined;
@@ -350,7 +348,6 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     files,
     revisionHistory,
     peers,
-    hasClients: options.hasClients,
     // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
     onRemoved: () => removal.wake(),

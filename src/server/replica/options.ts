@@ -76,8 +76,6 @@ export interface ReplicaOptions extends SpaceSettings {
   readonly onApplied: AppliedListener;
   /** Called after a snapshot has replaced the state. Watchers continue from their current revision. */
   readonly onRestored: () => void;
-  /** Whether any client is connected. If this option is absent, the replica assumes so. */
-  readonly hasClients?: (() => boolean) | undefined;
   /** See `WatchHub.needsHistory`. */
   readonly needsHistory: (compactRevision: number) => boolean;
   /** Called when this member pauses or resumes replication because of disk space. */

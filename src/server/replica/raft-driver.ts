@@ -30,7 +30,6 @@ export interface RaftDriverOptions {
   readonly send: (messages: readonly Message[]) => void;
   /** Whether a proposal or a linearizable read of this member is pending. */
   readonly hasWaitingCalls: () => boolean;
-  readonly hasClients: () => boolean;
   /** Called at the start of each iteration of the driver's loop. This is the last chance to add work to that iteration. */
   readonly onIteration: () => void;
   /** Called after each applied batch. `changed` is true if the batch contained a membership change. */
@@ -77,6 +76,7 @@ export class RaftDriver {
   private deferredApplies: Apply[] | undefined;
   private lastWriteMs = Number.POSITIVE_INFINITY;
   private whenIdle: (() => void)[] = [];
+  private hasClients = true;
   private scheduled = false;
   private running = false;
   private stopped = false;
@@ -113,6 +113,12 @@ export class RaftDriver {
       this.scheduled = false;
       if (!this.stopped) this.run();
     });
+  }
+
+  /** Records whether any client is connected, which is assumed at first. The first client ends a postponed apply. */
+  setHasClients(hasClients: boolean): void {
+    this.hasClients = hasClients;
+    if (hasClients && this.cancelApplyTimer !== undefined) this.schedule();
   }
 
   stop(): void {
@@ -180,8 +186,8 @@ export class RaftDriver {
 
   /** Whether to let committed entries accumulate. If so, an iteration is scheduled for the time at which they are due. */
   private postponesApply(): boolean {
-    const { core, clock, hasWaitingCalls, hasClients } = this.options;
-    if (core.role !== "follower" || hasClients() || hasWaitingCalls()) return false;
+    const { core, clock, hasWaitingCalls } = this.options;
+    if (core.role !== "follower" || this.hasClients || hasWaitingCalls()) return false;
     const leftMs = this.submittedMs + followerApplyMs - clock.monotonicMs();
     if (leftMs <= 0) return false;
     if (core.commitIndex > this.submittedIndex) {

@@ -90,6 +90,10 @@ export class LocalReplica implements Replica {
     if (!this.closed && this.options.core.leader === undefined) this.driver.step({ kind: "campaign" });
   }
 
+  setHasClients(hasClients: boolean): void {
+    this.driver.setHasClients(hasClients);
+  }
+
   /** If this member is the leader and there is another voter, transfers leadership. Used during graceful shutdown. */
   async handOver(): Promise<void> {
     if (!this.closed) await this.components.transfer.transferToBestVoter();
@@ -280,7 +284,6 @@ export class LocalReplica implements Replica {
       schedule,
       send: (messages) => peers.send(messages),
       hasWaitingCalls: () => this.components.proposals.pendingCount > 0 || this.components.reads.isWaiting,
-      hasClients: this.options.hasClients ?? (() => true),
       onIteration: () => this.components.reads.startRound(clock.monotonicMs()),
       onApplied: (batch, changed) => this.applied(batch, changed),
       onRole: (change) => this.roleChanged(change),

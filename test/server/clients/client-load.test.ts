@@ -8,13 +8,12 @@ import { keys, openLoad } from "./fixture.js";
 
 describe("a client", () => {
   it("counts as connected from before its first call until its last connection closes", () => {
-    const { load, connect } = openLoad();
-    expect(load.hasConnections).toBe(false);
+    const { hadClients, connect } = openLoad();
     for (const connection of [connect(), connect()]) {
-      expect(load.hasConnections).toBe(true);
+      expect(hadClients).toEqual([true]);
       connection.close();
     }
-    expect(load.hasConnections).toBe(false);
+    expect(hadClients).toEqual([true, false]);
   });
 
   it("has one row for all its connections, whose totals outlive them", () => {

@@ -28,7 +28,9 @@ export function openLoad(limits?: ClientLimitsConfig) {
   const write = (line: string) => void lines.push(JSON.parse(line));
   const logger = createLogger({ level: "info", format: "json", write, now: () => new Date(0) });
   const metrics = addClientMetrics(createMetrics());
-  const load = new ClientLoad({ clock, logger, metrics, slowCallMs: 300, limits });
+  const hadClients: boolean[] = [];
+  const onHasClients = (hasClients: boolean) => void hadClients.push(hasClients);
+  const load = new ClientLoad({ clock, logger, metrics, slowCallMs: 300, limits, onHasClients });
   const connect = (remote = "10.0.0.1:1", userAgent = "app", certificateName?: string) => {
     const connection = load.open(remote, certificateName);
     const begin = (method: string, request: unknown, { user, requestBytes = 10 }: CallOptions = {}): CallAccount => {
@@ -47,5 +49,5 @@ export function openLoad(limits?: ClientLimitsConfig) {
   };
   const report = (request: Partial<ClientLoadRequest> = {}) =>
     load.report(ClientLoadRequest.create({ slow: true, ...request }));
-  return { clock, lines, metrics, load, connect, report };
+  return { clock, lines, hadClients, metrics, load, connect, report };
 }

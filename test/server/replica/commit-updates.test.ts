@@ -144,7 +144,6 @@ it.each([
     clock,
     schedule: (work) => work(),
     hasWaitingCalls: () => isWaiting,
-    hasClients: () => false,
     ...listeners,
   });
   for (const index of [1, 2]) {
@@ -172,9 +171,9 @@ function follow({ hasWaitingCalls = false, hasClients = false }) {
     clock,
     schedule: (work) => work(),
     hasWaitingCalls: () => hasWaitingCalls,
-    hasClients: () => hasClients,
     ...listeners,
   });
+  driver.setHasClients(hasClients);
   for (let index = 1; index <= 8; index++) {
     clock.advance(1);
     const previous = { previousIndex: index - 1, previousTerm: Math.min(1, index - 1) };
@@ -196,6 +195,12 @@ describe("a follower that learns of one commit per millisecond", () => {
 
   it.each(["hasWaitingCalls", "hasClients"])("applies each at once if it %s", (reason) => {
     expect(follow({ [reason]: true }).batches).toEqual([[1], [2], [3], [4], [5], [6], [7], [8]]);
+  });
+
+  it("applies the postponed entries as soon as a client connects", () => {
+    const { batches, driver } = follow({});
+    driver.setHasClients(true);
+    expect(batches.slice(2)).toEqual([[6, 7, 8]]);
   });
 
   it("leaves no timer behind when it stops", () => {

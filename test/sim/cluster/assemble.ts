@@ -65,8 +65,6 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     clock,
     random,
     schedule: (work) => process.after(0, work),
-    // Half of the members apply in batches while they follow.
-    hasClients: () => member.id % 2n === 0n,
     peers: network.createPeers(member.id, process),
     firstPeers: network.addressesFor(member.id),
     logger: silentLogger,
@@ -91,6 +89,8 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     observer: undefined,
     ...(tuning.hasAutoMaintenance === true ? autoMaintenanceOptions(member, process) : {}),
   });
+  // Half of the members apply in batches while they follow.
+  assembled.replica.setHasClients(member.id % 2n === 0n);
   const start = (): void => {
     network.attach(member.id, {
       process,
