@@ -7,7 +7,8 @@
  */
 
 const mebibyte = 1024 * 1024;
-const intervalMs = 200;
+/** Under load, a thread's peak memory includes the garbage of this time. */
+const intervalMs = 150;
 /** A collection takes about a millisecond, however little there is to collect. */
 const garbageBytesMin = mebibyte;
 const growthBytesMax = 40 * mebibyte;

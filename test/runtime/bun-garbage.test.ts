@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { limitGarbage } from "../../src/runtime/bun-garbage.js";
 
-it("requests a background collection at most five times a second", () => {
+it("requests a background collection at most every 150 ms", () => {
   const gc = vi.fn<(isSynchronous: boolean) => void>();
   const now = vi.spyOn(performance, "now");
   vi.stubGlobal("Bun", { gc });
@@ -14,7 +14,7 @@ it("requests a background collection at most five times a second", () => {
     now.mockReturnValue(ms);
     limitGarbage();
   }
-  expect(gc.mock.calls).toEqual(Array.from({ length: 5 }, () => [false]));
+  expect(gc.mock.calls).toEqual(Array.from({ length: 7 }, () => [false]));
 });
 
 it("waits for 1 MiB of estimated garbage, however long that takes", async () => {
