@@ -15,11 +15,12 @@ interface StateUpkeepOptions {
   readonly clock: Pick<Clock, "after">;
 }
 
-/** Minimum time between two commits. It is a little below the default tick interval, so that every tick of a busy member commits. */
+/**
+ * Minimum time between two commits. It is a little below the default tick interval, so that every tick of a busy member commits. A longer
+ * time would save little CPU time, and a killed member would no longer know that its writes of that time were committed. It could then not
+ * detect a leader that has lost them.
+ */
 const commitMs = 90;
-/** A commit costs as much as applying several small entries, so fewer entries than this wait up to `commitFewMs` for others. */
-const fewEntries = 32;
-const commitFewMs = 490;
 /** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
 const idleMs = 5000;
 /**
@@ -32,7 +33,7 @@ const stepKeysMax = 8192;
 
 export class StateUpkeep {
   private readonly options: StateUpkeepOptions;
-  private uncommittedEntries = 0;
+  private hasUncommitted = false;
   private isCommitting = false;
   private committedMs = Number.NEGATIVE_INFINITY;
   /** Initially true, because the index may lag after a crash. */
@@ -51,7 +52,7 @@ export class StateUpkeep {
   }
 
   applied(batch: readonly Applied[]): void {
-    this.uncommittedEntries += batch.length;
+    this.hasUncommitted = true;
     const before = this.changeCount;
     for (const { changes } of batch)
       if (changes !== undefined) this.changeCount += changes.counts.puts + changes.counts.deletes;
@@ -61,9 +62,8 @@ export class StateUpkeep {
   }
 
   tick(nowMs: number): void {
-    const intervalMs = this.uncommittedEntries < fewEntries ? commitFewMs : commitMs;
-    if (this.uncommittedEntries > 0 && !this.isCommitting && nowMs - this.committedMs >= intervalMs) {
-      this.uncommittedEntries = 0;
+    if (this.hasUncommitted && !this.isCommitting && nowMs - this.committedMs >= commitMs) {
+      this.hasUncommitted = false;
       this.isCommitting = true;
       this.committedMs = nowMs;
       this.options.state.commit(() => (this.isCommitting = false));

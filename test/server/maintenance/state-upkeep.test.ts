@@ -60,15 +60,13 @@ describe("the group commit", () => {
   });
 
   it.each([
-    [32, 100, [0, 100, 200, 300, 400, 500, 600, 700, 800, 900]],
-    [32, 10, [0, 90, 180, 270, 360, 450, 540, 630, 720, 810, 900, 990]],
-    [16, 100, [0, 200, 400, 600, 800]],
-    [2, 100, [0, 500]],
-  ])("after %i entries in each tick of %i ms runs at %j ms", (entries, tickMs, expected) => {
+    [100, [0, 100, 200, 300, 400, 500, 600, 700, 800, 900]],
+    [10, [0, 90, 180, 270, 360, 450, 540, 630, 720, 810, 900, 990]],
+  ])("after one write in each tick of %i ms runs at %j ms", (tickMs, expected) => {
     const { upkeep, commits } = setUp();
     const timesMs: number[] = [];
     for (let nowMs = 0; nowMs < 1000; nowMs += tickMs) {
-      upkeep.applied(Array.from({ length: entries }, () => write).flat());
+      upkeep.applied(write);
       upkeep.tick(nowMs);
       if (commits.length > 0) timesMs.push(nowMs);
       commits.pop()?.();
