@@ -61,7 +61,8 @@ export class ReplicaLeases implements LeaseClock {
   private unpromotedTicks = 0;
   /** The leases for which {@link settle} is running, oldest first. */
   private readonly settling = new Map<bigint, { readonly sinceMs: number; readonly done: Promise<void> }>();
-  private idCounter = 0n;
+  /** The time and the counter of the last id. */
+  private idSuffix = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
   /** The applied index at the last tick, and for how many ticks committed entries have waited behind it. */
@@ -153,13 +154,14 @@ export class ReplicaLeases implements LeaseClock {
 
   /**
    * Returns a positive 63-bit lease id. As in etcd, the id consists of the low 16 bits of the member id, the low 40 bits of the time in ms,
-   * and an 8-bit counter.
+   * and an 8-bit counter. The counter carries into the time, because the ids of grants in flight are not in the state yet.
    */
   nextId(): bigint {
-    this.idCounter = (this.idCounter + 1n) & ((1n << idCounterBits) - 1n);
+    const next = this.idSuffix + 1n;
+    const current = (BigInt(this.options.clock.wallMs()) << idCounterBits) | (next & ((1n << idCounterBits) - 1n));
+    this.idSuffix = current > next ? current : next;
     const member = (this.options.memberId & 0xffffn) << idMemberShift;
-    const time = (BigInt(this.options.clock.wallMs()) & ((1n << idTimeBits) - 1n)) << idCounterBits;
-    const id = (member | time | this.idCounter) & ((1n << 63n) - 1n);
+    const id = (member | (this.idSuffix & ((1n << idMemberShift) - 1n))) & ((1n << 63n) - 1n);
     return id === 0n || this.options.state.lease(id) !== undefined ? this.nextId() : id;
   }
 

@@ -56,6 +56,14 @@ describe("a lease in a cluster", () => {
     expect(await remaining(leader, 7n)).toBe(59);
   });
 
+  it("gets an id of its own, however many are granted in one millisecond", async () => {
+    const { leases } = (await startThree()).replica;
+    const ids = Array.from({ length: 1000 }, () => leases.nextId());
+    await cluster.run(1);
+    ids.push(...Array.from({ length: 1000 }, () => leases.nextId()));
+    expect(new Set(ids).size).toBe(2000);
+  });
+
   it("that does not exist renews to 0 and has no TTL, on any member", async () => {
     const leader = await startThree();
     for (const member of [leader, await cluster.follower()]) {
