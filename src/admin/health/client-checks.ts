@@ -37,7 +37,8 @@ function dominates({ members }: Facts): Outcome {
     if (first === undefined || first.recent.costMs < Math.max(dominant.costMsMin, dominant.shareMin * costMs))
       return undefined;
     const prefix = prefixes.find(({ user, address }) => user === first.user && address === first.address);
-    const keys = prefix === undefined ? "" : `, mostly under the prefix ${goQuote(prefix.prefix)}`;
+    const isMost = prefix !== undefined && prefix.costMs >= first.recent.costMs / 2;
+    const keys = isMost ? `, mostly under the prefix ${goQuote(prefix.prefix)}` : "";
     const share = Math.round((100 * first.recent.costMs) / costMs);
     const rates = (["calls", "errors", "connects"] as const).map((name) => Math.round(first.recent[name]));
     return {
@@ -49,10 +50,12 @@ function dominates({ members }: Facts): Outcome {
   });
 }
 
-function loadAdvice({ user, recent: { calls, errors, connects } }: Client): string {
+function loadAdvice({ user, connections, recent: { calls, errors, connects } }: Client): string {
   if (user === "" && errors > calls / 2)
     return `Most of its calls fail. It may retry a stale password or token: search the member's log for "authentication failed".`;
-  if (connects > calls / 4) return "It opens a connection for almost every call. Make the client reuse its connection.";
+  // A client that has just started has many new connections too, but they are still open.
+  if (connects > calls / 4 && connects > connections)
+    return "It opens a connection for almost every call. Make the client reuse its connection.";
   return (
     "'litectl top' shows its keys, and 'litectl clients --slow' its large requests. If this load is not intended, fix the " +
     "client, or restart the members with --max-client-read-rate or --max-client-write-rate."

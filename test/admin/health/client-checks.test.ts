@@ -14,13 +14,18 @@ function using(client: DeepPartial<ClientUsage>, more: DeepPartial<ClientLoadRes
 }
 
 const ada = 'User "ada\\n" at 10.0.0.1';
-const prefixes = [{ prefix: Buffer.from("big/"), user: "ada\n", address: "10.0.0.1" }];
+const prefixes = [{ prefix: Buffer.from("big/"), user: "ada\n", address: "10.0.0.1", costMs: 200 }];
 
 const cases: [string, Partial<MemberFacts>[], string[]][] = [
   [
     "most of a high load",
     [using({ recent: { costMs: 400 } }, { costMs: 500, prefixes })],
     [`client-dominates: ${ada} causes 80% of the load on m1, mostly under the prefix "big/"`],
+  ],
+  [
+    "most of a high load, little of it under its busiest prefix",
+    [using({ recent: { costMs: 450 } }, { costMs: 500, prefixes })],
+    [`client-dominates: ${ada} causes 90% of the load on m1`],
   ],
   ["all of a low load", [using({ recent: { costMs: 100 } }, { costMs: 100 })], []],
   ["a third of a high load", [using({ recent: { costMs: 300 } }, { costMs: 900 })], []],
@@ -75,8 +80,9 @@ it("lists the checks as skipped for a user without permission, but not for a ser
 it.each([
   [{ calls: 100, errors: 90 }, "stale password"],
   [{ calls: 100, connects: 100 }, "reuse its connection"],
+  [{ calls: 24, connects: 8 }, "--max-client-read-rate"],
   [{ calls: 100 }, "--max-client-read-rate"],
 ])("advises on a load of %j", (recent, advice) => {
-  const change = using({ user: "", recent: { ...recent, costMs: 500 } }, { costMs: 500 });
+  const change = using({ user: "", connections: 20, recent: { ...recent, costMs: 500 } }, { costMs: 500 });
   expect(diagnose(cluster([member(1, change)])).findings).toMatchObject([{ help: expect.stringContaining(advice) }]);
 });
