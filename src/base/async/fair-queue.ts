@@ -48,9 +48,10 @@ class Group<Member extends Party> {
    */
   private newcomerTag = 0;
 
+  /** Compares the tags, because one expensive item can bring all costs down to 0, and a quiet member must still go first then. */
   cheapest(): Member | undefined {
     let best: Member | undefined;
-    for (const member of this.waiting) if (best === undefined || this.cost(member) < this.cost(best)) best = member;
+    for (const member of this.waiting) if (best === undefined || this.tagOf(member) < this.tagOf(best)) best = member;
     return best;
   }
 
@@ -74,13 +75,17 @@ class Group<Member extends Party> {
     const aging = Math.max(cost / (2 * this.waiting.size + 2) - excess, 0);
     this.base += excess;
     for (const other of this.waiting) if (other.tag !== undefined) other.tag -= aging;
-    if (member.tag === undefined) this.newcomerTag = this.base + cost / 4;
+    this.newcomerTag = member.tag === undefined ? this.base + cost / 4 : this.newcomerTag - aging;
     member.tag = this.base + Math.min(before, cost) + cost;
     if (isWaiting) this.waiting.add(member);
   }
 
-  private cost({ tag = this.newcomerTag }: Member): number {
-    return Math.max(0, tag - this.base);
+  private tagOf({ tag = this.newcomerTag }: Member): number {
+    return tag;
+  }
+
+  private cost(member: Member): number {
+    return Math.max(0, this.tagOf(member) - this.base);
   }
 }
 

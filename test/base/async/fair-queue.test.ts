@@ -67,6 +67,15 @@ describe("the order", () => {
       }
     });
 
+    it.each([[[4000]], [[4000, 4000, 100]]])("after one of them has had items of the costs %j", (costs) => {
+      const { queue, add, serve, servedBefore } = openQueue();
+      for (let n = 0; n < 40; n++) add(`host/${n % 20}`, 100);
+      times(20, serve);
+      for (const cost of costs) queue.charge({ client: "host", connection: "0" }, cost);
+      add(quiet, 3);
+      expect(servedBefore(quiet)).toBeLessThanOrEqual(1);
+    });
+
     it("whose costs are from before a pause", () => {
       const { add, serve, servedBefore } = openQueue();
       for (let n = 0; n < 20; n++) {
