@@ -182,9 +182,9 @@ export interface ChunkPosition {
 
 /** The part of a range that the worker thread read in one time slice. */
 export interface WorkerRangeResult {
-  /** Whether the store had a newer revision than the {@link ChunkPosition}, so that the result starts at the beginning of the range. */
+  /** Whether the revision of the {@link ChunkPosition} was compacted or too old, so that the result starts at the beginning of the range. */
   readonly restarted: boolean;
-  /** The store's revision at the time of the read. */
+  /** The revision that was read: the latest one after a restart. */
   readonly revision: number;
   /** The key-value pairs, encoded as the `kvs` field of a response. */
   readonly pairs: Uint8Array<ArrayBuffer>;
@@ -281,7 +281,7 @@ export interface StateReader {
    */
   rangeChunk(request: RangeRequest, caller?: Caller, bytesMax?: number): RangeChunk;
   /**
-   * Reads a range at the latest revision on a worker thread for one time slice, and calls `done` with the result. Returns false if the
+   * Continues a range on a worker thread for one time slice, and calls `done` with the result. Returns false if the
    * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
   readonly rangeOnWorker?: RangeOnWorker | undefined;

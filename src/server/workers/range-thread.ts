@@ -20,6 +20,8 @@ import { opened, serve } from "./thread-server.js";
  */
 const sliceMs = 20;
 const sliceBytes = 4 * 1024 * 1024;
+/** A range that is further behind starts again at the latest revision, because old revisions are slow to read. */
+const revisionsBehindMax = 1000;
 
 let handle: StateReaderHandle | undefined;
 let memory: RecentMemory | undefined;
@@ -38,17 +40,15 @@ interface SliceRequest {
   readonly continuation: ChunkPosition;
 }
 
-/**
- * Reads as much of a range as fits in one time slice, as of the latest applied batch. The result includes every batch that the main thread
- * had seen when it sent the request.
- */
+/** Reads as much of a range as fits in one time slice. */
 function read({ request, continuation }: SliceRequest): Transferred<WorkerRangeResult> {
   const state = opened(handle);
   const endMs = performance.now() + sliceMs;
   state.invalidate("no auth");
   const { reader } = state;
-  const revision = reader.revision();
-  const restarted = revision !== continuation.revision;
+  const oldest = Math.max(reader.revision() - revisionsBehindMax, reader.compactRevision(), 1);
+  const restarted = continuation.revision < oldest;
+  const revision = restarted ? reader.revision() : continuation.revision;
   const cursor = new ChunkCursor(request, restarted ? { ...continuation, lastKey: undefined, revision } : continuation);
   const parts: Uint8Array[] = [];
   let bytes = 0;

@@ -479,6 +479,20 @@ describe("threads", () => {
     expect(fatal).toEqual([]);
   });
 
+  it.each([
+    ["an earlier revision", 50, 0n, [false, 50, 6]],
+    ["the compaction revision", 50, 50n, [false, 50, 6]],
+    ["a compacted revision", 50, 51n, [true, 51, 50]],
+    ["a revision far in the past", 1050, 0n, [true, 1051, 1050]],
+  ])("continue or restart a range on a worker thread at %s", async (_, count, compacted, expected) => {
+    const durable = await start({ mode: "threaded" });
+    await apply(durable, puts(2, count));
+    if (compacted > 0n)
+      await apply(durable, [command(52, { $case: "compact", value: { revision: compacted, physical: false } })]);
+    const { result, kvs } = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 2000 });
+    expect([result.restarted, result.revision, kvs.length]).toEqual(expected);
+  });
+
   it("read a range on a worker thread after a switch to another state file", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
@@ -494,8 +508,6 @@ describe("threads", () => {
       "k8",
       "k9",
     ]);
-    const again = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
-    expect([again.result.restarted, again.kvs.length]).toEqual([true, 50]);
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
