@@ -10,7 +10,8 @@ import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth/auth-types.js";
 import { callerOwner } from "./call-options.js";
 
-const sliceMs = 10;
+/** A quiet client's linearizable read on a follower needs about five iterations of the event loop, and waits for a slice in each. */
+const sliceMs = 3;
 /** A shorter read is not counted, so that a stream of quick gets does not pause. */
 const countedMsMin = 0.1;
 

@@ -51,7 +51,7 @@ it.each<[string, (services: Services, key: string, context: CallContext) => Prom
   const { fixture, slices } = await openMember(1);
   await Promise.all(Array.from({ length: 100 }, (_, n) => call(fixture.services, `k${n}`, fixture.context())));
   expect(slices.reduce((sum, count) => sum + count)).toBe(100);
-  expect(Math.max(...slices)).toBeLessThanOrEqual(15);
+  expect(Math.max(...slices)).toBeLessThanOrEqual(5);
 });
 
 it.each<[string, (services: Services, limit: bigint, context: CallContext) => Promise<unknown>]>([
