@@ -10,7 +10,7 @@ import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth/auth-types.js";
 import { callerOwner } from "./call-options.js";
 
-/** A quiet client's linearizable read on a follower needs about five iterations of the event loop, and waits for a slice in each. */
+/** Short, because a quiet client's linearizable read needs several iterations of the event loop, and waits for a slice in each. */
 const sliceMs = 3;
 /** A shorter read is not counted, so that a stream of quick gets does not pause. */
 const countedMsMin = 0.1;

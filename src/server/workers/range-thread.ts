@@ -46,7 +46,7 @@ function read({ request, continuation }: SliceRequest): Transferred<WorkerRangeR
   const endMs = performance.now() + sliceMs;
   state.invalidate("no auth");
   const { reader } = state;
-  const oldest = Math.max(reader.revision() - revisionsBehindMax, reader.compactRevision(), 1);
+  const oldest = Math.max(reader.revision() - revisionsBehindMax, reader.compactRevision());
   const restarted = continuation.revision < oldest;
   const revision = restarted ? reader.revision() : continuation.revision;
   const cursor = new ChunkCursor(request, restarted ? { ...continuation, lastKey: undefined, revision } : continuation);

@@ -88,7 +88,7 @@ function interceptedThreads(victim: "store" | "helper", code: string): URL {
   return pathToFileURL(`${entries}/`);
 }
 
-const fromTheStart: ChunkPosition = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
+const fromTheStart: ChunkPosition = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 1 };
 
 /** Reads all keys on the range worker thread, in chunks of 30. */
 async function readOnWorker(
@@ -96,7 +96,8 @@ async function readOnWorker(
   known: Partial<ChunkPosition> = {},
 ): Promise<{ result: WorkerRangeResult; kvs: readonly KeyValue[] }> {
   const result = await report<WorkerRangeResult>((done) => {
-    const isRead = state.reader.rangeOnWorker?.(range("k", "l"), { ...fromTheStart, ...known }, done);
+    const position = { ...fromTheStart, revision: state.reader.revision(), ...known };
+    const isRead = state.reader.rangeOnWorker?.(range("k", "l"), position, done);
     expect(isRead).toBe(true);
   });
   return { result, kvs: RangeResponse.decode(result.pairs).kvs };
