@@ -29,6 +29,6 @@ export function aligned(rows: readonly (readonly string[])[], sides: readonly ("
   });
 }
 
-export function rounded<Value extends number | undefined>(value: Value): Value {
-  return (value === undefined ? value : Math.round(value * 1_000) / 1_000) as Value;
+export function rounded<Value extends number | undefined>(value: Value, decimals: number = 3): Value {
+  return (value === undefined ? value : Math.round(value * 10 ** decimals) / 10 ** decimals) as Value;
 }

@@ -107,7 +107,8 @@ function memberData(member: MemberLoad): ReportData {
     error: problem,
     calls_per_second: rounded(callsPerSecond),
     read_ms: rounded(readMs),
-    fsync_ms: rounded(fsyncMs),
+    // On tmpfs, an fsync takes less than a microsecond.
+    fsync_ms: rounded(fsyncMs, 6),
     size_bytes: sizeBytes,
     in_use_bytes: inUseBytes,
     quota_bytes: quotaBytes,

@@ -35,9 +35,8 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     expect(exitCode).toBe(0);
     const { members, keys, revisions_per_second: revisions } = JSON.parse(stdout);
     expect(members).toMatchObject([{ name: "m1", role: "leader" }]);
-    expect(Math.min(members[0].calls_per_second, members[0].read_ms, members[0].fsync_ms, revisions)).toBeGreaterThan(
-      0,
-    );
+    for (const name of ["calls_per_second", "read_ms", "fsync_ms"]) expect(members[0][name], name).toBeGreaterThan(0);
+    expect(revisions).toBeGreaterThan(0);
     expect(keys).toEqual([{ prefix: "/registry/pods/", writes_per_second: expect.any(Number) }]);
   });
 });

@@ -109,4 +109,9 @@ describe("a measurement", () => {
         '{"writes_per_second":0.5}]}',
     );
   });
+
+  it("keeps an fsync time of less than a microsecond in JSON", () => {
+    const { data } = measurementReport(measured({ members: [{ ...leader, fsyncMs: 0.000_449_621 }] }));
+    expect(JSON.parse(reportText(data)).members[0].fsync_ms).toBe(0.000_45);
+  });
 });
