@@ -1,5 +1,6 @@
 /** A vitest reporter that writes the outcome of each test file to the path in CI_REPORT, for .ci/summary.mjs. */
 import { writeFileSync } from "node:fs";
+import { stripVTControlCharacters } from "node:util";
 import { repeatCommand } from "../test/support/settings.ts";
 
 const linesMax = 15;
@@ -62,10 +63,10 @@ function failure(name, errors) {
 }
 
 /**
- * Returns the message, the compared values if the message abbreviates them, and the stack frames in project files. A timeout's stack lacks the
- * message, and most frames are vitest's.
+ * Returns the message, the compared values if the message abbreviates or omits them, and the stack frames in project files. A timeout's
+ * stack lacks the message, and most frames are vitest's.
  */
-function errorLines({ message, actual, expected, stack = "", cause }) {
+function errorLines({ message, actual, expected, diff = "", stack = "", cause }) {
   const frames = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
   const values = Object.entries(String(message).includes("…") ? { actual, expected } : {})
     .filter(([, value]) => typeof value === "string")
@@ -73,7 +74,14 @@ function errorLines({ message, actual, expected, stack = "", cause }) {
   return [
     ...String(message).split("\n"),
     ...values,
+    ...(/^Snapshot .* mismatched/.test(message) ? changedLines(diff) : []),
     ...frames,
     ...(cause?.message ? [`caused by: ${cause.message}`] : []),
   ];
+}
+
+/** Returns the position markers and the changed lines of a diff, without its legend. */
+function changedLines(diff) {
+  const lines = stripVTControlCharacters(diff).split("\n");
+  return lines.filter((line) => /^(@@|[-+] )/.test(line) && !/^(- Expected|\+ Received)$/.test(line));
 }

@@ -11,6 +11,8 @@ const fixtures: Readonly<Record<string, string>> = {
   "test/good.test.ts": `it("passes", () => {}); it.skip("is left out", () => {});`,
   "test/bad.test.ts": `it("is wrong", () => expect(1).toBe(2)); it("is right", () => {});`,
   "test/long.test.ts": `it("is long", () => expect({ code: 1, text: "x".repeat(99) + " end" }).toMatchObject({ code: 0, text: "" }));`,
+  "test/table.test.ts": `it("differs", () => expect("same\\nnew\\n").toMatchFileSnapshot("table.txt"));`,
+  "test/table.txt": "same\nold\n",
   "test/moody.test.ts": `let attempts = 0; it("fails once", { ["retry"]: 1 }, () => expect((attempts += 1)).toBe(2));`,
   "test/broken.test.ts": `throw new Error("it cannot be loaded");`,
   "test/hook.test.ts": `describe("a group", () => { beforeAll(() => { throw new Error("no ground"); }); it("waits", () => {}); });`,
@@ -60,9 +62,9 @@ describe("the summary of a test run", () => {
 
   it("counts every kind of failure with its reason, and lists retried tests", async () => {
     const [counts, ...lines] = await summarize("server");
-    expect(counts).toBe("4 6");
+    expect(counts).toBe("4 7");
     const repeated = lines.flatMap((line) => /repeat: .*--project server test\/(\w+)/.exec(line)?.[1] ?? []);
-    expect(repeated.toSorted()).toEqual(["bad", "broken", "hangs", "hook", "long", "rejects"]);
+    expect(repeated.toSorted()).toEqual(["bad", "broken", "hangs", "hook", "long", "rejects", "table"]);
     expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);
     expect(
       lines
@@ -78,6 +80,7 @@ describe("the summary of a test run", () => {
       expect.stringMatching(
         /^test\/long.test.ts > is long\nexpected .*….*\nactual: .*x{99} end.*\nexpected: .*\n {4}after \d+ ms/s,
       ),
+      expect.stringMatching(/^test\/table.test.ts > differs\nSnapshot .* mismatched\n- old\n\+ new\n/),
       expect.stringMatching(/^vitest > outside of the tests, near leaves a promise\nnobody waits/),
     ]);
   });
