@@ -113,11 +113,13 @@ export async function bench([name = "", ...more]: readonly string[]): Promise<st
   // Servers create their directories in the scratch directory, so removing it removes everything.
   process.env["TMPDIR"] = scratch;
   cleanUpOnSignal(scratch);
+  // A measured start ends when etcd serves requests.
+  const etcd: Program = { ...etcdIn(directory), settledLine: undefined };
   try {
     const tables = await benchmark({
-      etcd: { name: "etcd", program: etcdIn(directory) },
+      etcd: { name: "etcd", program: etcd },
       etcdctl: etcdctlIn(directory),
-      programs: [litecd, etcdIn(directory)],
+      programs: [litecd, etcd],
       runtimes: () => litecdOnRuntimes(scratch, progress),
     });
     const [cpu] = cpus();

@@ -216,11 +216,9 @@ function clusterVersion(t: Context): string {
 
 conformance("Downgrade", (test) => {
   test("accepts the previous minor version", async (t) => {
-    await t.eventually(async () => {
-      const response = await t.client.downgrade({ action: Action.VALIDATE, version: previousMinor(t) });
-      expect(response.version).toBe(clusterVersion(t));
-      expect(getHeader(response).revision).toBe(t.base);
-    });
+    const response = await t.client.downgrade({ action: Action.VALIDATE, version: previousMinor(t) });
+    expect(response.version).toBe(clusterVersion(t));
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test("accepts a full x.y.z version", async (t) => {

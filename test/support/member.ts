@@ -19,6 +19,8 @@ export interface Program {
   readonly args: readonly string[];
   /** Whether the member runs inside the shared host process. */
   readonly resident?: true;
+  /** A log line that a start waits for in addition to the ready line. */
+  readonly settledLine?: string | undefined;
 }
 
 /** Whether the tests run the standalone binary, which is built with Bun. docs/reference/cluster.md lists the differences. */
@@ -71,9 +73,12 @@ export function launch(program: Program, flags: readonly string[], mayBeProxied 
     : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
 }
 
-/** Returns the real etcd program in a directory. */
+/**
+ * Returns the real etcd program in a directory. etcd can report that it is ready up to 4 s before it sets the cluster version. Until then,
+ * Downgrade fails and /version says "not_decided".
+ */
 export function etcdIn(directory: string): Program {
-  return { name: "etcd", command: join(directory, "etcd"), args: [] };
+  return { name: "etcd", command: join(directory, "etcd"), args: [], settledLine: "enabled capabilities for version" };
 }
 
 const readyLine = "ready to serve client requests";
@@ -170,7 +175,9 @@ export class Member {
   /** Resolves when the process logs that it is ready. Rejects if it exits first or takes longer than `msMax`. */
   async ready(msMax: number = readyMsMax): Promise<void> {
     if (this.#running === undefined) throw new Error("the member has not been started");
-    await readiness(this.#running, msMax);
+    const running = this.#running;
+    const { settledLine = readyLine } = this.program;
+    await Promise.all([readyLine, settledLine].map((line) => readiness(running, msMax, [line])));
     if (isProxied && this.#flags.includes(`--listen-client-urls=http://${this.endpoint}`)) {
       await readiness(this.#running, msMax, ["member is healthy", '"state":"learner"']);
       await readiness(this.#running, msMax, ["started gRPC proxy"]);

@@ -3,6 +3,7 @@
 import type { ServiceError } from "@grpc/grpc-js";
 import { Code } from "../../../proto/status.js";
 import type { CallExtras, RawClient } from "../../support/clients/raw-client.js";
+import { freePort } from "../../support/free-ports.js";
 import { bytes } from "../message-builders.js";
 
 /** Context passed to each row: the client, and root's token for setting up the call. */
@@ -129,14 +130,14 @@ async function keepAliveOnce(client: RawClient, ID: bigint, actor: CallExtras): 
 const clusterRows: Readonly<Record<string, Row>> = {
   MemberList: ({ client }, actor) => client.memberList({}, actor),
   "MemberList linearizable": ({ client }, actor) => client.memberList({ linearizable: true }, actor),
-  MemberAdd: async ({ client, root, unique }, actor) => {
-    const port = 20_000 + unique();
+  MemberAdd: async ({ client, root }, actor) => {
+    // The server connects to this port, so it must not belong to another test.
+    const port = await freePort();
     const { member } = await client.memberAdd({ peerURLs: [`http://127.0.0.1:${port}`], isLearner: true }, actor);
     await client.memberRemove({ ID: member?.ID ?? 0n }, root);
   },
   MemberRemove: ({ client }, actor) => client.memberRemove({ ID: unknownId }, actor),
-  MemberUpdate: ({ client, unique }, actor) =>
-    client.memberUpdate({ ID: unknownId, peerURLs: [`http://127.0.0.1:${20_000 + unique()}`] }, actor),
+  MemberUpdate: ({ client }, actor) => client.memberUpdate({ ID: unknownId, peerURLs: ["http://127.0.0.1:1"] }, actor),
   MemberPromote: ({ client }, actor) => client.memberPromote({ ID: unknownId }, actor),
 };
 
