@@ -112,7 +112,7 @@ function accessLogFails({ members }: Facts): Outcome {
       level: "warning",
       what: `${memberName(member)} cannot write its access log`,
       meaning: "Requests are not delayed, but their lines are lost once the buffer is full.",
-      help: "The member's log has the cause. Free space on the disk of --access-log, or move the file to a faster disk.",
+      help: "The member's log has the cause. Check that the directory of --access-log exists, and that its disk is neither full nor slow.",
     };
   });
 }

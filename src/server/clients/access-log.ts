@@ -3,10 +3,10 @@
  * or slow, the buffer fills and further lines are dropped and counted, so no request ever waits for the log.
  */
 import { once } from "node:events";
-import { constants } from "node:fs";
+import { type BigIntStats, constants, writeSync } from "node:fs";
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { resolve } from "node:path";
-import { deadline } from "../../base/async/cancellation.js";
+import { deadline, pause } from "../../base/async/cancellation.js";
 import { isSystemError } from "../../base/go/system-errors.js";
 import { keyField, truncateForLog } from "../../runtime/client-logging.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -27,6 +27,8 @@ const flushMs = 50;
 const retryMs = 1000;
 const closeMsMax = 2000;
 const newline = 0x0a;
+/** Linux writes up to this many bytes to a pipe either completely or not at all (PIPE_BUF). */
+const atomicBytesMax = 4096;
 
 export class AccessLog {
   private readonly options: AccessLogOptions;
@@ -37,6 +39,8 @@ export class AccessLog {
   /** The rest of a batch that a write did not take. */
   private unwritten: Buffer = Buffer.alloc(0);
   private isWithinLine = false;
+  /** The wait before the next write to a full pipe. It doubles, up to `flushMs`, for as long as the reader takes nothing. */
+  private fullPipeMs = 0;
   private cancelFlush: (() => void) | undefined;
   private flushing: Promise<void> | undefined;
   private isClosed = false;
@@ -57,7 +61,11 @@ export class AccessLog {
     // Store an absolute path, because the process may change its working directory.
     const options = { ...given, path: resolve(given.path) };
     try {
-      return new AccessLog(options, await openFile(options.path));
+      const isTorn = await endsWithinLine(options.path);
+      const log = new AccessLog(options, await openFile(options.path));
+      // End the line that a crash or a full disk cut off, so that it does not spoil the next one.
+      if (isTorn) [log.unwritten, log.isWithinLine] = [Buffer.of(newline), true];
+      return log;
     } catch (cause) {
       throw isSystemError(cause) ? accessLogError(options.path, cause) : cause;
     }
@@ -83,62 +91,75 @@ export class AccessLog {
   async close(): Promise<void> {
     this.isClosed = true;
     this.cancelFlush?.();
+    const timeout = deadline(this.options.clock, closeMsMax);
     const finish = async (): Promise<void> => {
       await this.flushing;
-      // The first flush may write only the rest of an earlier batch.
-      if (this.unwritten.length > 0) await this.flush();
-      await this.flush();
+      while (this.hasPending && !timeout.signal.aborted) {
+        const result = await this.flush();
+        if (result === "failed") break;
+        if (result === "full") await pause(this.options.clock, this.fullPipeMs);
+      }
       await this.file.close().catch((error: unknown) => this.failed(error));
     };
-    const timeout = deadline(this.options.clock, closeMsMax);
     await Promise.race([finish().finally(timeout.cancel), once(timeout.signal, "abort")]);
     const lines = this.dropped + this.lines.length + countLines(this.unwritten);
     if (lines > 0) this.options.logger.warn("the access log lost lines", { path: this.options.path, lines });
   }
 
+  private get hasPending(): boolean {
+    return this.lines.length + this.unwritten.length > 0;
+  }
+
   private flushAfter(delayMs: number): void {
     if (this.cancelFlush !== undefined || this.isClosed) return;
     this.cancelFlush = this.options.clock.after(delayMs, () => {
-      this.flushing = this.flush().then(() => {
+      this.flushing = this.flush().then((result) => {
         this.cancelFlush = undefined;
-        if (this.lines.length + this.unwritten.length > 0) this.flushAfter(this.hasFailed ? retryMs : flushMs);
+        if (this.hasPending) this.flushAfter({ written: flushMs, full: this.fullPipeMs, failed: retryMs }[result]);
       });
     });
   }
 
-  private async flush(): Promise<void> {
+  /** Writes the rest of the current batch, otherwise a new batch. */
+  private async flush(): Promise<"written" | "full" | "failed"> {
     const { logger, path } = this.options;
     if (this.unwritten.length === 0) {
       this.unwritten = Buffer.from(this.lines.join(""));
       this.lines = [];
       this.bufferedLength = 0;
     }
-    if (this.unwritten.length === 0) return;
     try {
-      await this.followRotation();
+      const current = await this.file.stat({ bigint: true });
+      if (current.isFile()) await this.followRotation(current);
+      const isPipe = current.isFIFO() && process.platform === "linux";
       while (this.unwritten.length > 0) {
-        const { bytesWritten } = await this.file.write(this.unwritten);
+        const bytesWritten = isPipe
+          ? writeLinesToPipe(this.file, this.unwritten)
+          : (await this.file.write(this.unwritten)).bytesWritten;
         if (bytesWritten > 0) this.isWithinLine = this.unwritten[bytesWritten - 1] !== newline;
         this.unwritten = this.unwritten.subarray(bytesWritten);
+        this.fullPipeMs = 0;
       }
     } catch (error) {
-      // A pipe is full until its reader catches up.
-      if ((error as NodeJS.ErrnoException).code !== "EAGAIN") this.failed(error);
-      return;
+      if ((error as NodeJS.ErrnoException).code === "EAGAIN") {
+        this.fullPipeMs = Math.min(flushMs, 2 * this.fullPipeMs || 1);
+        return "full";
+      }
+      this.failed(error);
+      return "failed";
     }
-    if (this.bufferedLength >= bufferedLengthMax) return;
+    if (this.bufferedLength >= bufferedLengthMax) return "written";
     if (this.hasFailed || this.dropped > 0)
       logger.warn("the access log is written again", { path, "lines-lost": this.dropped });
     this.hasFailed = false;
     this.dropped = 0;
     this.options.metrics.accessLogFailing.set(0);
+    return "written";
   }
 
   /** Rotates a full file, and opens the path again if the file was renamed or deleted. Tools like logrotate therefore need no signal. */
-  private async followRotation(): Promise<void> {
+  private async followRotation(current: BigIntStats): Promise<void> {
     const { path, rotation, metrics } = this.options;
-    const current = await this.file.stat({ bigint: true });
-    if (!current.isFile()) return;
     const named = await stat(path, { bigint: true }).catch(() => undefined);
     const isSame = named?.ino === current.ino && named.dev === current.dev;
     const isFull =
@@ -174,6 +195,24 @@ export function accessLogError(path: string, cause: Pick<NodeJS.ErrnoException, 
 function openFile(path: string): Promise<FileHandle> {
   const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK } = constants;
   return open(path, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK, 0o600);
+}
+
+/** Returns false if the path is not a readable file. Opening it for writing reports any problem that matters. */
+async function endsWithinLine(path: string): Promise<boolean> {
+  const stats = await stat(path).catch(() => undefined);
+  if (stats?.isFile() !== true || stats.size === 0) return false;
+  const file = await open(path).catch(() => undefined);
+  const last = await file?.read(Buffer.alloc(1), 0, 1, stats.size - 1).finally(() => file.close());
+  return last?.bytesRead === 1 && last.buffer[0] !== newline;
+}
+
+/**
+ * Writes as many whole lines as fit into one atomic write, so that a member that exits leaves no partial line in a full pipe. Returns the
+ * number of bytes written. The pipe never blocks, and one such write per turn of the event loop would not keep up with the requests.
+ */
+function writeLinesToPipe(pipe: FileHandle, bytes: Buffer): number {
+  const end = bytes.lastIndexOf(newline, atomicBytesMax - 1) + 1 || bytes.indexOf(newline) + 1;
+  return writeSync(pipe.fd, bytes, 0, end);
 }
 
 function countLines(bytes: Buffer): number {

@@ -1,21 +1,24 @@
 /** The lines of the access log, its rotation, and its behaviour on a full or slow disk. */
 import { execFileSync } from "node:child_process";
 import {
+  closeSync,
   constants,
   existsSync,
   openSync,
   readdirSync,
   readFileSync,
+  readSync,
   renameSync,
   statSync,
   symlinkSync,
   truncateSync,
+  writeFileSync,
 } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { AlarmRequest_AlarmAction } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { createClient } from "../../../src/client/index.js";
@@ -155,6 +158,68 @@ it("keeps its lines whole and in order for a reader that is slow, and counts the
     .map((line) => Number(JSON.parse(line).key));
   expect(numbers).toEqual(numbers.map((_, at) => at));
   expect(metrics.accessLogFailing.samples({})[0]?.value).toBe(0);
+});
+
+describe.runIf(process.platform === "linux")("with more lines than its pipe holds", () => {
+  const count = 2000;
+
+  async function openPipe() {
+    let fd = 0;
+    const log = await openLog({}, (path) => {
+      execFileSync("mkfifo", [path]);
+      fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+    });
+    onTestFinished(() => closeSync(fd));
+    for (let n = 0; n < count; n++) log.connection.call("Put", keys("k".repeat(200)));
+    const buffer = Buffer.alloc(1 << 20);
+    const read = () => {
+      try {
+        return buffer.toString("utf8", 0, readSync(fd, buffer));
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "EAGAIN") throw error;
+        return "";
+      }
+    };
+    return { ...log, read };
+  }
+
+  it("leaves no partial line if the reader has stalled at shutdown", async () => {
+    const { load, clock, read } = await openPipe();
+    const closed = load.close();
+    // The log writes and starts to wait within one turn of the event loop.
+    let text = "";
+    await expect.poll(() => (text = read())).not.toBe("");
+    clock.advance(2000);
+    await closed;
+    const lines = text.split("\n");
+    expect(lines.pop()).toBe("");
+    expect(lines.length).toBeLessThan(count);
+    expect(new Set(lines.map((line) => JSON.parse(line).method))).toEqual(new Set(["Put"]));
+  });
+
+  it.each(["running", "shutting down"])("continues 1 ms after the reader made room, while %s", async (state) => {
+    const { load, clock, read } = await openPipe();
+    const closed = state === "running" ? clock.advance(50) : load.close();
+    let text = "";
+    const readLines = () => {
+      const more = read();
+      if (more !== "") clock.advance(1);
+      return (text += more).split("\n").length - 1;
+    };
+    await expect.poll(readLines, { interval: 1 }).toBe(count);
+    await closed;
+  });
+});
+
+it.each([
+  ['{"key":"old"}\n', ['{"key":"old"}']],
+  ['{"key":"old"}\n{"time":"20', ['{"key":"old"}', '{"time":"20']],
+])("starts on a new line in a file that contains %j", async (content, earlier) => {
+  const { connection, load, path } = await openLog({}, (file) => writeFileSync(file, content));
+  connection.call("Put", keys("new"));
+  await load.close();
+  const lines = readFileSync(path, "utf8").split("\n");
+  expect(lines).toEqual([...earlier, expect.stringMatching(/^\{"time":"[^{]*"key":"new"[^{]*\}$/), ""]);
 });
 
 it.each([
