@@ -138,7 +138,7 @@
 #backup-log-bytes: 268435456  # Maximum size of the Raft log retained for the backup during an outage of the object store, in bytes. Beyond this size, the backup has a gap and resumes with a new snapshot.
 
 # ---- Client limits and access log (litecd extensions) ----
-#max-client-connections: "0"  # Maximum number of connections on which one client (a user, else a certificate name, else a host) may use keys. Client limits apply per member; 0 means no limit, and users can have their own: 100,backup=0,ci=10.
+#max-client-connections: "0"  # Maximum number of connections on which one client (a user, else a certificate name, else a host) may use keys. Client limits apply per member; 0 means no limit, and clients can have their own: 100,backup=0,10.0.0.7=10.
 #max-client-watches: "0"  # Maximum number of watches of one client.
 #max-client-read-rate: "0"  # Maximum bytes per second that one client may read. Watch events do not count.
 #max-client-write-rate: "0"  # Maximum bytes per second that one client may write.

@@ -1,5 +1,6 @@
 /** User interaction while a command connects: the password prompt, and notices about unreachable servers. */
 
+import { status } from "../../../proto/status.js";
 import type { UserInteraction } from "../../admin/connection/connection.js";
 import { withFlagNames } from "../../admin/error-text.js";
 import type { EtcdClient, StatusEvent } from "../../client/index.js";
@@ -25,11 +26,12 @@ const noticeDelayMs = 1_000;
 const scriptNoticeDelayMs = 3_000;
 
 /**
- * Reports on stderr why a client has no connection. The same message is not repeated. The caller must dispose of this object.
+ * Reports on stderr why a client has no connection, or that a server refuses its requests. The same message is not repeated. The caller
+ * must dispose of this object.
  *
  * On a terminal, a notice appears after a short delay. Otherwise the report is a log line in etcdctl's format. That line is written only
- * for problems that may need intervention: a permanent failure after the client was connected, or a TLS failure that delays the first
- * connection.
+ * for problems that may need intervention: a permanent failure after the client was connected, a TLS failure that delays the first
+ * connection, or "too many requests".
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -66,18 +68,22 @@ export class OutageNotice implements Disposable {
       this.reason = "";
       clearTimeout(this.timer);
       this.timer = undefined;
+    } else if (event.type === "unhealthy" && event.cause.message === status.TooManyRequests.message) {
+      // The client retries, and a command without a deadline would wait in silence.
+      this.report(`${event.endpoint}: ${event.cause.message}`);
     } else if (event.type === "unhealthy" && this.client.state !== "connected") {
       const { endpoint, cause } = event;
       this.reason = withFlagNames(`${endpoint}: ${cause.message}`);
       if (this.isHumanReadable) this.scheduleNotice();
       else if (!this.wasConnected) this.logTlsFailure(cause);
-      else if ("lasting" in cause && cause.lasting === true) this.logForScript();
+      else if ("lasting" in cause && cause.lasting === true) this.report(this.reason);
     }
   }
 
   /** A command without a deadline keeps waiting if, for example, one endpoint is down and the others reject the certificate. */
   private logTlsFailure({ message }: Error): void {
-    if (message.startsWith("TLS: ") && performance.now() - this.startedMs >= scriptNoticeDelayMs) this.logForScript();
+    if (message.startsWith("TLS: ") && performance.now() - this.startedMs >= scriptNoticeDelayMs)
+      this.report(this.reason);
   }
 
   private scheduleNotice(): void {
@@ -86,21 +92,16 @@ export class OutageNotice implements Disposable {
       this.timer = undefined;
       const { endpoints, state } = this.client;
       if (state === "connected" || state === "closed") return;
-      const reason = this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason;
-      this.report(reason, (text) => {
-        // The escape sequence erases whatever is left of a progress line.
-        void writeStyled(`waiting for ${escapeToOneLine(Buffer.from(text))}\u001b[K\n`, "stderr");
-      });
+      this.report(this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason);
     }, noticeDelayMs).unref();
   }
 
-  private logForScript(): void {
-    this.report(this.reason, (error) => void writeLog("warn", "waiting for a server", { error }));
-  }
-
-  private report(text: string, write: (text: string) => void): void {
-    if (this.reported.has(text)) return;
-    this.reported.add(text);
-    write(text);
+  private report(reason: string): void {
+    if (this.reported.has(reason)) return;
+    this.reported.add(reason);
+    // The escape sequence erases whatever is left of a progress line.
+    if (this.isHumanReadable)
+      void writeStyled(`waiting for ${escapeToOneLine(Buffer.from(reason))}\u001b[K\n`, "stderr");
+    else void writeLog("warn", "waiting for a server", { error: reason });
   }
 }

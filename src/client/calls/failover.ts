@@ -316,7 +316,10 @@ export class Attempts {
         await this.failOver(endpoint, this.leaderlessMsLeft());
         return true;
       case "again":
-        if (code === "TooManyRequests") this.refusal = `${endpoint.name} reported too many requests`;
+        if (code === "TooManyRequests") {
+          this.refusal = `${endpoint.name} reported too many requests`;
+          this.#context.publishUnhealthy(endpoint, error, this.count);
+        }
         await this.backOff();
         return true;
       case "elsewhere":

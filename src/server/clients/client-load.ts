@@ -61,7 +61,7 @@ export class ClientLoad implements Accounts, Ledger {
     this.options = options;
     this.clock = clock;
     this.hasLimits = limits !== undefined;
-    this.clients = new ClientTable((user) => limits && new ClientLimits(limits, user, clock));
+    this.clients = new ClientTable((name) => limits && new ClientLimits(limits, name, clock));
     // An alert on an increase misses the first event of a series that did not exist before.
     const names = limits === undefined ? [] : (["connections", "watches", "read-rate", "write-rate"] as const);
     for (const limit of names)

@@ -90,10 +90,10 @@ export class ClientTable {
   readonly rows = new Set<Row>();
   readonly shares = new Set<Share>();
   private readonly clients = new Map<string, Client>();
-  private readonly limitsFor: (user: string) => ClientLimits | undefined;
+  private readonly limitsFor: (name: string) => ClientLimits | undefined;
   private idleRows = 0;
 
-  constructor(limitsFor: (user: string) => ClientLimits | undefined) {
+  constructor(limitsFor: (name: string) => ClientLimits | undefined) {
     this.limitsFor = limitsFor;
   }
 
@@ -119,7 +119,7 @@ export class ClientTable {
 
   private findOrCreate({ user, address, userAgent: given }: Identity): Row {
     const name = user === "" ? address : `user ${user}`;
-    const client = this.clients.get(name) ?? { name, limits: this.limitsFor(user), hosts: new Map() };
+    const client = this.clients.get(name) ?? { name, limits: this.limitsFor(user || address), hosts: new Map() };
     const agents: Map<string, Row> = client.hosts.get(address) ?? new Map();
     const userAgent = agents.size < agentsMax || agents.has(given) ? given : otherAgents;
     const known = agents.get(userAgent);

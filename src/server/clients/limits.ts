@@ -25,9 +25,12 @@ export class ClientLimits {
   readonly lastBytes = { get: 0, list: 0 };
   private watchesLeft: number;
 
-  /** `user` is empty for a client that is known only by its address. */
-  constructor(config: ClientLimitsConfig, user: string, clock: Clock) {
-    const valueOf = (limit: ClientLimit | undefined): number => limit?.users?.get(user) ?? limit?.max ?? 0;
+  /** `name` is the client's user, otherwise its certificate name, otherwise its host. */
+  constructor(config: ClientLimitsConfig, name: string, clock: Clock) {
+    // An IPv6 address may be configured with or without brackets.
+    const plain = name.replace(/^\[(.*:.*)\]$/, "$1");
+    const valueOf = (limit: ClientLimit | undefined): number =>
+      limit?.users?.get(name) ?? limit?.users?.get(plain) ?? limit?.max ?? 0;
     const rate = (perSecond: number): Allowance | undefined =>
       perSecond === 0 ? undefined : new Allowance({ clock, capacity: perSecond, perSecond, waitMsMax: rateWaitMsMax });
     const capacity = valueOf(config.connections);

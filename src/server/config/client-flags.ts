@@ -3,7 +3,7 @@ import { text } from "../../serving/flags.js";
 import type { ClientLimit } from "./config.js";
 import { BadValue, choice, integer, parseWritten, type ServerFlag } from "./flag-types.js";
 
-/** A flag that takes a default and overrides for users, as in `100,backup=0,ci=10`. A config file may also use a list. */
+/** A flag that takes a default and overrides for single clients, as in `100,backup=0,ci=10`. A config file may also use a list. */
 function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
   const number = integer(0, meaning, unit === undefined ? {} : { unit });
   const parse = (given: string): ClientLimit => {
@@ -12,6 +12,7 @@ function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
     for (const word of given === "" ? [] : given.split(",").map((part) => part.trim())) {
       const at = word.lastIndexOf("=");
       const user = word.slice(0, Math.max(at, 0)).trim();
+      if (word === "") throw new BadValue("contains an empty item");
       if (at === 0) throw new BadValue(`contains ${JSON.stringify(word)}, which lacks a user name`);
       if (values.has(user)) throw new BadValue(`has two ${at < 0 ? "defaults" : `values for ${JSON.stringify(user)}`}`);
       values.set(user, number.parse(word.slice(at + 1).trim()));
@@ -31,7 +32,7 @@ function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
 
 export const clientFlags = {
   "max-client-connections": limit(
-    "Maximum number of connections on which one client (a user, else a certificate name, else a host) may use keys. Client limits apply per member; 0 means no limit, and users can have their own: 100,backup=0,ci=10.",
+    "Maximum number of connections on which one client (a user, else a certificate name, else a host) may use keys. Client limits apply per member; 0 means no limit, and clients can have their own: 100,backup=0,10.0.0.7=10.",
   ),
   "max-client-watches": limit("Maximum number of watches of one client."),
   "max-client-read-rate": limit(

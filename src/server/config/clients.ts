@@ -23,8 +23,9 @@ export function accessLogConfig(values: FlagValues, { outputs, rotation }: LogCo
   const { "access-log": path, "access-log-requests": requests } = values;
   if (path === "" && requests === "all") throw new ConfigError("--access-log-requests requires --access-log");
   if (path === "") return undefined;
-  if (["stdout", "stderr"].includes(path))
-    throw new ConfigError(`--access-log takes a path: use /dev/${path}, or ./${path} for a file`);
+  const stream = path === "-" ? "stdout" : path;
+  if (["stdout", "stderr"].includes(stream))
+    throw new ConfigError(`--access-log takes a path: use /dev/${stream}, or ./${path} for a file`);
   if (outputs.some((output) => output.kind === "file" && resolve(output.path) === resolve(path)))
     throw new ConfigError("--access-log must not be a file of --log-outputs");
   return { path, requests, rotation };

@@ -123,7 +123,7 @@ export interface AccessLogConfig {
 export interface ClientLimit {
   /** The limit of the clients that `users` does not list. */
   readonly max: number;
-  /** Limits by user or certificate name. */
+  /** Limits by user or certificate name, or by IP address for clients that have neither. */
   readonly users?: ReadonlyMap<string, number> | undefined;
 }
 

@@ -1,10 +1,11 @@
 /** A running member with client limits: the errors on the wire, and the calls that are never limited. */
+import { spawn } from "node:child_process";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { Code } from "../../../proto/status.js";
 import { createClient } from "../../../src/client/index.js";
 import { parseConfig } from "../../../src/server/config/parse.js";
 import { rawClient } from "../../support/clients/raw-client.js";
-import { Member, residentLitecd } from "../../support/member.js";
+import { litectl, Member, residentLitecd } from "../../support/member.js";
 
 const tooMany = "etcdserver: too many requests";
 const key = Buffer.from("k");
@@ -18,11 +19,11 @@ function connect() {
 }
 
 beforeAll(async () => {
-  const limits = ["connections=single=1", "watches=2,root=0", "read-rate=reader=1", "write-rate=writer=1"];
+  const limits = ["connections=single=1,pair=2", "watches=2,root=0", "read-rate=reader=1", "write-rate=writer=1"];
   member = await Member.create(residentLitecd, ["--bcrypt-cost=4", ...limits.map((limit) => `--max-client-${limit}`)]);
   await member.start();
   await using client = createClient({ endpoints: member.endpoint });
-  const users = ["root", "single", "watcher", "reader", "writer"];
+  const users = ["root", "single", "pair", "watcher", "reader", "writer"];
   for (const name of users) {
     await client.auth.users.add(name, { password: name });
     await client.auth.users.grant(name, "root");
@@ -90,6 +91,25 @@ it("refuses a further connection with etcd's error, applies nothing, and still s
   expect(await delayedCalls("single")).toBe(1);
 });
 
+it("makes litectl say why its watch does not start, and starts the watch once a connection is free", async () => {
+  const [first, second] = [rawClient(member.endpoint), rawClient(member.endpoint)];
+  onTestFinished(first.close);
+  onTestFinished(second.close);
+  for (const client of [first, second]) await client.range({ key }, tokens["pair"]);
+  const args = [...litectl.args, "watch", "waited", "--user=pair:pair", `--endpoints=${member.endpoint}`];
+  const child = spawn(litectl.command, args, { env: { ...process.env, XDG_CONFIG_HOME: "/dev/null" } });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  const output = { stdout: "", stderr: "" };
+  for (const name of ["stdout", "stderr"] as const) child[name].on("data", (chunk) => (output[name] += chunk));
+  await expect.poll(() => output.stderr).toContain(`${member.endpoint}: ${tooMany}`);
+  for (const client of [first, second]) client.close();
+  const root = connect();
+  await expect
+    .poll(() => root.put({ key: Buffer.from("waited") }, tokens["root"]).then(() => output.stdout))
+    .toContain("PUT\nwaited\n");
+  expect(output.stderr.trimEnd().split("\n")).toHaveLength(1);
+});
+
 it("delays a write before it is proposed", async () => {
   const client = connect();
   await client.put({ key, value: Buffer.alloc(1000) }, tokens["writer"]);
@@ -111,11 +131,13 @@ it("delays a streamed range between its messages, but not a health check", async
 it.each([
   ["--max-client-watches=1,2", "has two defaults"],
   ["--max-client-watches=a=1,a=2", 'has two values for "a"'],
+  ["--max-client-watches=1,", "contains an empty item"],
   ["--max-client-watches==1", "lacks a user name"],
   ["--max-client-watches=ada", "must be an integer"],
   ["--max-client-watches=-1", "must be an integer"],
   ["--max-client-read-rate=ci=10MB", "10 MB is 10000000"],
   ["--access-log=stdout", "use /dev/stdout"],
+  ["--access-log=-", "use /dev/stdout, or ./- for a file"],
   ["--access-log-requests=all", "requires --access-log"],
   ["--access-log=/a --log-outputs=/b/../a", "must not be a file of --log-outputs"],
 ])("refuses %s", (flag, message) => {

@@ -141,3 +141,16 @@ it("the mode that only reports delays and refuses nothing, and counts what it wo
   expect(report()).toMatchObject({ reportOnly: true, clients: [{ watches: 2, total: { delayed: 1, refused: 2 } }] });
   expect(lines.map(({ msg }) => msg)).toEqual(Array(3).fill("a client exceeded a limit that is not enforced"));
 });
+
+it.each([
+  ["10.0.0.7", "10.0.0.7:1", undefined, 3],
+  ["::1", "[::1]:1", undefined, 3],
+  ["[::1]", "[::1]:1", undefined, 3],
+  ["unix", "unix:1", undefined, 3],
+  ["10.0.0.7", "10.0.0.70:1", undefined, 1],
+  ["10.0.0.7", "10.0.0.7:1", "ada", 1],
+])("an override for the host %s leaves a client at %s with the user %s %i watches", (host, remote, user, allowed) => {
+  const { connect } = openLoad({ watches: { max: 1, users: new Map([[host, 3]]) } });
+  const stream = connect(remote).begin("Watch", {}, user === undefined ? {} : { user });
+  expect(Array.from({ length: 5 }, () => stream.addWatch()).filter(Boolean)).toHaveLength(allowed);
+});
