@@ -55,7 +55,7 @@ import {
 import { type ClientContext, ForeignClusterError } from "./client-context.js";
 import { connectEndpoint, LostConnectRace } from "./connect-race.js";
 import type { CallOptions, Target } from "./options.js";
-import { classifyFailure, type FailureClassification } from "./retry.js";
+import { classifyFailure, type FailureClassification, isPermanent } from "./retry.js";
 import { authMethods, isLocalRead, kvMethods, queues, sdkMethodName } from "./rpc-table.js";
 
 /** Maximum time to retry a write that gets "no leader". Lets an election finish, but fails a call to a minority partition quickly. */
@@ -485,10 +485,6 @@ export class Attempts {
 /** Whether `reason` comes from `AbortSignal.timeout`. */
 function isTimeout(reason: unknown): boolean {
   return isError(reason) && reason.name === "TimeoutError";
-}
-
-function isPermanent({ code, passing }: FailureClassification): boolean {
-  return code === "NotSupportedForLearner" || !passing;
 }
 
 /** Converts a failure of the Status request that precedes a write into a failure of the unsent write. */

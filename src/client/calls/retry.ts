@@ -186,3 +186,8 @@ function toErrorCode(grpcStatus: number): EtcdErrorCode {
   }
   return "Other";
 }
+
+/** Whether another attempt at the same endpoint would fail in the same way. */
+export function isPermanent({ code, passing }: FailureClassification): boolean {
+  return code === "NotSupportedForLearner" || !passing;
+}

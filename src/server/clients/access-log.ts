@@ -202,8 +202,12 @@ async function endsWithinLine(path: string): Promise<boolean> {
   const stats = await stat(path).catch(() => undefined);
   if (stats?.isFile() !== true || stats.size === 0) return false;
   const file = await open(path).catch(() => undefined);
-  const last = await file?.read(Buffer.alloc(1), 0, 1, stats.size - 1).finally(() => file.close());
-  return last?.bytesRead === 1 && last.buffer[0] !== newline;
+  try {
+    const last = await file?.read(Buffer.alloc(1), 0, 1, stats.size - 1);
+    return last?.bytesRead === 1 && last.buffer[0] !== newline;
+  } finally {
+    await file?.close();
+  }
 }
 
 /**
