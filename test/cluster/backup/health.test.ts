@@ -28,6 +28,8 @@ import {
 } from "./backup-folder.js";
 
 const frequentSnapshots = "--backup-snapshot-interval=100ms";
+/** An entry without a revision, such as an election, can cause a periodic snapshot that replaces the base. A loss must include it. */
+const firstSnapshots = /_rev1_(?:base|periodic)_.*gz$/;
 const hasBase = (folder: BackupFolder) => folder.names().some((name) => name.includes("_base_"));
 const gauge = async ({ endpoint }: Member) => (await scrape(endpoint)).value("litecd_backup_healthy");
 const expectFault = (member: Member, pattern: RegExp) =>
@@ -228,7 +230,7 @@ describe("a loss within the retention period", () => {
     await lead(first, cluster);
     await addSnapshots(first, 2);
     await expect.poll(() => gauge(second), polling).toBe(1);
-    proxy.archived = /_base_.*gz$/;
+    proxy.archived = firstSnapshots;
     await expectFault(first, /cannot be restored/);
     await expect.poll(() => gauge(second), polling).toBe(0);
     proxy.inject({ kind: "hang" }, /^GET .*unreadable/, Infinity);
@@ -248,7 +250,7 @@ describe("a loss within the retention period", () => {
     ]);
     await member.start();
     await addSnapshots(member, 2);
-    for (const archived of [/_base_.*gz$/, /\/log\//]) {
+    for (const archived of [firstSnapshots, /\/log\//]) {
       proxy.archived = archived;
       await expectFault(member, /cannot be restored: .* is in archive storage/);
       proxy.archived = undefined;
