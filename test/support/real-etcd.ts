@@ -176,17 +176,24 @@ async function startProcess(program: Program, flags: readonly string[], check: H
   return child;
 }
 
-function healthy({ endpoint, ...client }: HealthCheck): Promise<boolean> {
+/** etcd can be healthy before it has a cluster version. See {@link etcdIn}. */
+async function healthy(check: HealthCheck): Promise<boolean> {
+  if (!(await readPage(check, "/health"))?.includes('"true"')) return false;
+  return (await readPage(check, "/version"))?.includes("not_decided") === false;
+}
+
+/** Returns undefined if the request fails. */
+function readPage({ endpoint, ...client }: HealthCheck, path: string): Promise<string | undefined> {
   const get = endpoint.startsWith("https:") ? https.get : http.get;
   return new Promise((resolve) => {
-    const request = get(`${endpoint}/health`, { rejectUnauthorized: false, agent: false, ...client }, (reply) => {
+    const request = get(`${endpoint}${path}`, { rejectUnauthorized: false, agent: false, ...client }, (reply) => {
       let text = "";
       reply.on("data", (chunk: Buffer) => {
         text += chunk.toString();
       });
-      reply.on("end", () => resolve(text.includes('"true"')));
+      reply.on("end", () => resolve(text));
     });
-    request.on("error", () => resolve(false));
+    request.on("error", () => resolve(undefined));
   });
 }
 
