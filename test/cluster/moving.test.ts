@@ -58,10 +58,8 @@ it("keeps every revision, lease and password, there and back", { timeout: 400_00
         raw: { auth },
       },
     }) => {
-      // In another order, etcd 3.5 can later read root without its role. See `unbuffered` in support/targets.ts.
-      await auth.userAdd({ name: "root", password: "root 0" });
+      for (const name of ["root", "ann"]) await auth.userAdd({ name, password: `${name} 0` });
       await auth.userGrantRole({ user: "root", role: "root" });
-      await auth.userAdd({ name: "ann", password: "ann 0" });
       await auth.authEnable({});
     },
     {

@@ -12,7 +12,7 @@ import { type RunningConsole, startConsole } from "./console.js";
 const etcd = etcdIn(realEtcdDirectory);
 
 async function start(flags: readonly string[] = [], program: Program = etcd) {
-  const member = await startEtcd();
+  const member = await startEtcd(["--bcrypt-cost=4"]);
   const proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${member.endpoint}`, ...flags], program);
   const client = createClient({ endpoints: member.endpoint });
   const history = (...args: string[]) => litectl([`--endpoints=${proxy.endpoint}`, "history", "--prefix", ...args]);

@@ -22,7 +22,7 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     const { certFile, keyFile } = await testCa.issue();
     tls = { ca: { file: testCa.caFile }, cert: { file: certFile }, key: { file: keyFile } };
     const secured = [`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${testCa.caFile}`];
-    member = await Member.create(program, [...secured, "--client-cert-auth"], "https");
+    member = await Member.create(program, [...secured, "--client-cert-auth", "--bcrypt-cost=4"], "https");
     await member.start();
     const endpoint = `https://${member.endpoint}`;
     await using client = createClient({ endpoints: endpoint, tls });

@@ -70,7 +70,17 @@ export function launch(program: Program, flags: readonly string[], mayBeProxied 
   const { command, args, resident } = mayBeProxied ? withProxyIfEnabled(program) : program;
   return resident === true
     ? startResident(flags)
-    : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
+    : spawn(command, [...args, ...flags, ...againstStaleUsers(program, flags)], {
+        stdio: ["ignore", "ignore", "pipe"],
+      });
+}
+
+/**
+ * After a change to one user, etcd 3.5.30 can find an outdated copy of another in its buffer of uncommitted writes, and then denies that
+ * user's calls. Committing every write prevents that. A test that gives etcd several users sets --bcrypt-cost, which also saves time.
+ */
+function againstStaleUsers({ name }: Program, flags: readonly string[]): readonly string[] {
+  return name === "etcd" && flags.some((flag) => flag.startsWith("--bcrypt-cost=")) ? ["--backend-batch-limit=1"] : [];
 }
 
 /**

@@ -30,7 +30,7 @@ export const etcdTarget: Target = {
   name: "etcd",
   isEtcd35: true,
   start: (flags = {}) => {
-    const all = Object.entries({ ...quickTicks, ...("bcrypt-cost" in flags && unbuffered), ...flags });
+    const all = Object.entries({ ...quickTicks, ...flags });
     const known = Object.fromEntries(all.map(([name, value]) => [oldName(name), value]));
     return startMember(etcdIn(realEtcdDirectory), ["--unsafe-no-fsync", ...toArgs(known)]);
   },
@@ -55,12 +55,6 @@ async function startMember(program: Program, flags: readonly string[]): Promise<
 
 /** Short Raft timeouts, so that a real etcd elects itself in a fraction of a second. Tests of lease timing override them. */
 const quickTicks: Flags = { "heartbeat-interval": "10", "election-timeout": "100" };
-
-/**
- * For the auth tests, which set `bcrypt-cost` to save time. After a change to one user, etcd 3.5.30 can find an outdated copy of another in
- * its buffer of uncommitted writes, and then denies that user's calls. Committing every write prevents that.
- */
-const unbuffered: Flags = { "backend-batch-limit": "1" };
 
 /** Returns the etcd 3.5 name of a flag. Some flags of 3.7 have the prefix `experimental-` there. */
 function oldName(flag: string): string {

@@ -117,7 +117,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
   });
 
   it("needs only the permissions for what it does", async () => {
-    await using member = await Member.create(program);
+    await using member = await Member.create(program, ["--bcrypt-cost=4"]);
     await member.start();
     await using client = createClient({ endpoints: member.endpoint });
     const { auth } = client.raw;

@@ -63,7 +63,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
 
   it("fits its batches to the server's limits, skips conflicts, and reports its progress on failure", async () => {
     await using member = await Member.create(program);
-    await member.start(["--max-txn-ops=40"]);
+    await member.start(["--max-txn-ops=40", "--bcrypt-cost=4"]);
     await using client = createClient({ endpoints: member.endpoint });
     const revision = await deletedKeys(client, 160);
     const plan = { range: { prefix: "k/" }, revision, deletesNew: false, isDryRun: false, options: {} };

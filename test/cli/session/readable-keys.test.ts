@@ -9,7 +9,7 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
   let member: Member;
 
   beforeAll(async () => {
-    member = await Member.create(program);
+    member = await Member.create(program, ["--bcrypt-cost=4"]);
     await member.start();
     await using client = createClient({ endpoints: member.endpoint });
     for (const key of ["a", "config/a", "config/b/c", "one", "secret/b"]) await client.put(key, `value of ${key}`);
