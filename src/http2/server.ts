@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import { Connection, type ConnectionOptions, type Headers } from "./connection.js";
 import { protocolError } from "./frames.js";
 import { HeaderMemory, type ParsedHeaders, parseRequestHeaders } from "./headers.js";
-import { errorCode, int31Max, setting } from "./protocol.js";
+import { errorCode, frameType, int31Max, setting, settingsPayload } from "./protocol.js";
 import { Stream } from "./stream.js";
 
 export interface ServerOptions extends ConnectionOptions {
@@ -37,6 +37,8 @@ export class ServerConnection extends Connection {
   /** Streams with an id above this value are ignored. The value is lowered during a graceful shutdown. */
   private lastServedId = int31Max;
   private closeTimer: NodeJS.Timeout | undefined;
+  /** The amount by which the advertised initial window is below `streamWindowBytes`. */
+  private withheldBytes = 0;
 
   constructor(socket: Duplex, options: ServerOptions) {
     super(socket, "client", options);
@@ -53,6 +55,20 @@ export class ServerConnection extends Connection {
     this.writeGoAway(int31Max, errorCode.noError);
     this.closeTimer = setTimeout(() => this.refuseNewStreams(), goAwayMsMax);
     this.ping(() => this.refuseNewStreams());
+  }
+
+  /**
+   * Sets how much a client may send on a stream before the stream's listener has accepted any data. `bytes` is at most `streamWindowBytes`.
+   * With a small window, thousands of streams can pause without filling the connection's buffer and blocking the others. The price is one
+   * more round trip for a request that exceeds the window.
+   */
+  setInitialWindow(bytes: number): void {
+    const moreBytes = this.streamWindowBytes - bytes - this.withheldBytes;
+    if (moreBytes === 0 || this.hasEnded) return;
+    this.withheldBytes += moreBytes;
+    const payload = settingsPayload([[setting.initialWindowSize, bytes]]);
+    this.writer.frame({ type: frameType.settings, flags: 0, streamId: 0 }, payload);
+    for (const stream of this.streams.values()) stream.withholdWindow(moreBytes);
   }
 
   override onLocalEnd(stream: Stream): void {
@@ -138,6 +154,7 @@ export class ServerConnection extends Connection {
     const stream = new Stream(this);
     stream.headerBytes = costBytes;
     stream.open(streamId, this.sendWindowBytes);
+    stream.withholdWindow(this.withheldBytes);
     this.streams.set(streamId, stream);
     this.newRequests.push({ stream, head });
     stream.recordContentLength(head);

@@ -98,6 +98,11 @@ export class Stream {
   private readonly received = new UnreadData();
   /** Bytes read but not yet credited back to the peer with WINDOW_UPDATE. */
   private readBytes = 0;
+  /** The amount by which the peer's view of the window is below `receiveWindowBytes`. See {@link withholdWindow}. */
+  private withheldBytes = 0;
+  /** The amount by which the peer may exceed `receiveWindowBytes`, because a restored initial window was added to a granted one. */
+  private extraBytes = 0;
+  private hasRead = false;
   /** Bytes still expected, if the peer sent `content-length`. */
   private announcedBytes: number | undefined;
   private response: ParsedHeaders | undefined;
@@ -207,6 +212,7 @@ export class Stream {
   discardRest(): void {
     if (this.receiving === "open") this.receiving = "unwanted";
     this.replenishWindow(this.dropReceived());
+    this.grantWithheld();
   }
 
   /** Resets the stream as soon as this side finishes sending. Without this call, the peer gets some time to finish its request. */
@@ -218,6 +224,17 @@ export class Stream {
   open(id: number, sendWindowBytes: number): void {
     this.id = id;
     this.sendWindowBytes = sendWindowBytes;
+  }
+
+  /**
+   * Records that SETTINGS lowered the initial window by `bytes`, or raised it if `bytes` is negative. The stream returns withheld bytes to
+   * the peer once its listener has read data without pausing.
+   */
+  withholdWindow(bytes: number): void {
+    this.withheldBytes += bytes;
+    this.extraBytes = Math.max(this.extraBytes, -this.withheldBytes);
+    if (this.receiving === "unwanted") this.grantWithheld();
+    else if (this.hasRead) this.notifySoon();
   }
 
   /** Records the `content-length` of the initial headers, if any. */
@@ -283,7 +300,7 @@ export class Stream {
     if (this.host.role === "client" && this.response === undefined) return errorCode.protocolError;
     this.recordActivity();
     this.receiveWindowBytes -= frameBytes;
-    if (this.receiveWindowBytes < 0) return errorCode.flowControlError;
+    if (this.receiveWindowBytes < -this.extraBytes) return errorCode.flowControlError;
     if (this.announcedBytes !== undefined) {
       this.announcedBytes -= data.length;
       if (!(this.announcedBytes >= 0)) return errorCode.protocolError;
@@ -366,6 +383,7 @@ export class Stream {
     }
     for (let chunk = this.nextChunk(); chunk !== undefined; chunk = this.nextChunk()) listener.onData(chunk);
     if (this.isPaused) this.received.detach();
+    else if (this.hasRead) this.grantWithheld();
     if (this.receiving === "ended" && !this.hasReportedEnd && !this.isPaused) {
       this.hasReportedEnd = true;
       listener.onEnd(this.receivedTrailers);
@@ -404,6 +422,7 @@ export class Stream {
     if (this.isPaused) return undefined;
     const chunk = this.received.next();
     if (chunk === undefined) return undefined;
+    this.hasRead = true;
     this.host.countUnread(-chunk.length);
     this.replenishWindow(chunk.length);
     return chunk;
@@ -429,6 +448,12 @@ export class Stream {
     this.host.writer.number(frameType.windowUpdate, this.id, this.readBytes);
     this.receiveWindowBytes += this.readBytes;
     this.readBytes = 0;
+  }
+
+  private grantWithheld(): void {
+    if (this.withheldBytes <= 0 || this.isOver || this.receiving === "ended") return;
+    this.host.writer.number(frameType.windowUpdate, this.id, this.withheldBytes);
+    this.withheldBytes = 0;
   }
 
   private sendEnd(): void {

@@ -120,6 +120,7 @@ function createRpc(
     onHttpRequest: onOther,
     accessOf,
     accounts,
+    gatewayClientName: (socket) => (config.clientCertAuth ? getClientCommonName(socket) : undefined),
     onFatal,
   });
 }

@@ -45,7 +45,7 @@ const flushed = noUsage();
 export class AccountedConnection implements ConnectionAccount {
   private readonly ledger: Ledger;
   private readonly remote: string;
-  private readonly certificateName: string;
+  readonly certificateName: string;
   /** By user. A connection has several only if a proxy or a program switches users on it. */
   private readonly shares = new Map<string, Share>();
   private userAgent: string | undefined;
@@ -142,6 +142,10 @@ class AccountedCall implements CallAccount {
     this.method = method;
     this.startedMs = ledger.clock.monotonicMs();
     this.moveTo(share);
+  }
+
+  get certificateName(): string {
+    return this.connection.certificateName;
   }
 
   received(request: unknown, bytes: number): void {

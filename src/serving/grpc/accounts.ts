@@ -16,6 +16,9 @@ export interface KeyRange {
 }
 
 export interface CallAccount {
+  /** The name of the connection's certificate, or "". It is also set in the JSON gateway, where it does not authenticate. */
+  readonly certificateName: string;
+
   received(request: unknown, bytes: number): void;
   sent(response: unknown, bytes: number): void;
   ended(code: Code): void;

@@ -10,7 +10,7 @@ import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Accounts, ConnectionAccount } from "./accounts.js";
-import { ConnectionLoad, type LoadLimits } from "./connection-memory-limits.js";
+import { ConnectionLoad, LargeRequests, type LoadLimits, largeRequestBytes } from "./connection-memory-limits.js";
 import type { LeaderWatch } from "./degraded-member.js";
 import { pausedListener } from "./hold-calls-during-election.js";
 import type { Call, CallHost, CallSettings } from "./server-call.js";
@@ -57,6 +57,9 @@ const headerListBytesMax = 64 * 1024;
  */
 const streamsMax = 10_000;
 
+/** A gateway client that uses HTTP/2 has a `Connection` and a `VirtualConnection`, which share one account. */
+const socketAccounts = new WeakMap<Socket, ConnectionAccount>();
+
 /** Base class of `Connection` and `VirtualConnection`. Holds the state that the calls of one connection share. */
 class CallSource implements CallHost {
   readonly remote: string;
@@ -67,13 +70,20 @@ class CallSource implements CallHost {
   readonly options: ConnectionOptions;
   protected readonly calls = new Set<Call>();
 
-  constructor(options: ConnectionOptions, socket: Socket, certificateName: string | undefined) {
+  /** `clientName` names the client in counts and limits. Unlike `certificateName`, it authenticates nobody. */
+  constructor(
+    options: ConnectionOptions,
+    socket: Socket,
+    certificateName: string | undefined,
+    clientName = certificateName,
+  ) {
     this.options = options;
     this.load = new ConnectionLoad(options.load);
     this.remote = formatRemoteAddress(socket);
     this.certificateName = certificateName;
     this.access = options.accessOf?.(socket);
-    this.account = options.accounts?.open(this.remote, certificateName);
+    this.account = socketAccounts.get(socket) ?? options.accounts?.open(this.remote, clientName);
+    if (this.account !== undefined) socketAccounts.set(socket, this.account);
   }
 
   callStarted(call: Call): void {
@@ -93,6 +103,9 @@ class CallSource implements CallHost {
 
 export class Connection extends CallSource {
   readonly socket: Socket;
+  readonly largeRequests: LargeRequests = new LargeRequests((isInBurst) =>
+    this.http2.setInitialWindow(isInBurst ? largeRequestBytes : streamWindowBytes),
+  );
   private readonly http2: ServerConnection;
   private readonly events: ConnectionEvents;
   private readonly pings: PingGuard;
@@ -226,9 +239,14 @@ export class VirtualConnection extends CallSource {
   private readonly inUse: Set<VirtualConnection>;
 
   /** The connection adds itself to the `inUse` set while it has active calls. */
-  constructor(options: ConnectionOptions, socket: Socket, inUse: Set<VirtualConnection>) {
+  constructor(
+    options: ConnectionOptions,
+    socket: Socket,
+    clientName: string | undefined,
+    inUse: Set<VirtualConnection>,
+  ) {
     // As in etcd, client certificates authenticate only over gRPC.
-    super(options, socket, undefined);
+    super(options, socket, undefined, clientName);
     this.inUse = inUse;
   }
 

@@ -45,10 +45,10 @@ export function remoteHost(remote: string): string {
 
 /** Returns the owner of a call in a fair queue. The client is the user, otherwise the certificate's name, otherwise the host. */
 export function callOwner(
-  context: Pick<CallContext, "remote" | "metadata" | "certificateName">,
+  context: Pick<CallContext, "remote" | "metadata" | "account">,
   user: string | undefined,
 ): Owner {
-  const name = user ?? context.certificateName;
+  const name = user ?? context.account?.certificateName;
   return { client: name ? `user ${name}` : remoteHost(context.remote), connection: connectionId(context) };
 }
 

@@ -22,7 +22,7 @@ import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { CallAccount, ConnectionAccount } from "./accounts.js";
-import type { ConnectionLoad } from "./connection-memory-limits.js";
+import { type ConnectionLoad, type LargeRequests, largeRequestBytes } from "./connection-memory-limits.js";
 import { type CallContext, Encoded } from "./handler-types.js";
 import type { CallMetrics, MethodCounts } from "./metrics.js";
 import type { Method } from "./types.js";
@@ -84,6 +84,7 @@ export class Call implements CallContext, StreamListener {
   private chargedBytes = 0;
   private waitingBytes = 0;
   private wasDequeued = false;
+  private isLarge = false;
   private whenDrained: (() => void) | undefined;
   /** When a large response, or a chunk of it, was last queued or sent. */
   private movedMs = 0;
@@ -167,7 +168,9 @@ export class Call implements CallContext, StreamListener {
   onData(chunk: Buffer): void {
     if (this.hasEnded) return;
     this.reader.push(chunk);
-    this.deliver();
+    if (this.mayRead()) return this.deliver();
+    this.pause();
+    this.reader.detach();
   }
 
   onEnd(): void {
@@ -281,6 +284,18 @@ export class Call implements CallContext, StreamListener {
     this.wasDequeued = true;
   }
 
+  /** Returns false if the request is large and has to wait. Only KV calls are limited, because others, such as campaigns, may never end. */
+  private mayRead(): boolean {
+    const { largeRequests, options } = this.host;
+    if (this.isLarge || largeRequests === undefined) return true;
+    const bytes = this.reader.announcedBytes - frameHeaderBytes;
+    // An oversized request fails at once.
+    if (bytes < largeRequestBytes || bytes > options.messageBytesMax) return true;
+    if (this.streaming || !this.method.path.startsWith("/etcdserverpb.KV/")) return true;
+    this.isLarge = true;
+    return largeRequests.enter(this, bytes);
+  }
+
   private deliver(): void {
     if (this.hasEnded) return;
     const { reader } = this;
@@ -331,12 +346,15 @@ export class Call implements CallContext, StreamListener {
     this.hasEnded = true;
     this.cancelDeadline?.();
     this.whenDrained?.();
+    // Unread data would otherwise stay in the stream, and count against the connection's flow control for good.
+    if (this.isPaused) this.incoming.stream.resume();
     this.setChargedBytes(0); // Releasing bytes cannot throw.
     const { handled, handlingSeconds } = this.counts;
     handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
     handlingSeconds?.observe((this.host.options.clock.monotonicMs() - this.startedMs) / 1000);
     this.account?.ended(wireStatus.code);
     this.host.callEnded(this);
+    if (this.isLarge) this.host.largeRequests?.leave(this);
     if (this.wasDequeued) this.host.load.next();
   }
 
@@ -396,6 +414,8 @@ export interface CallHost extends Pick<CallContext, "remote" | "certificateName"
   readonly options: CallSettings;
   /** Memory accounting for the connection's calls. */
   readonly load: ConnectionLoad;
+  /** Absent if the connection's streams have no flow control. */
+  readonly largeRequests?: LargeRequests;
   readonly account: ConnectionAccount | undefined;
   callStarted(call: Call): void;
   callEnded(call: Call): void;

@@ -45,6 +45,8 @@ export interface RpcServerOptions {
   readonly accessOf?: ConnectionOptions["accessOf"];
   /** Counts the load of each client. */
   readonly accounts?: ConnectionOptions["accounts"];
+  /** Returns the certificate name under which the load of a JSON gateway client is counted. */
+  readonly gatewayClientName?: (socket: Socket) => string | undefined;
   /** The methods, keyed by path. */
   readonly methods: ReadonlyMap<string, Method>;
   readonly metrics: Metrics;
@@ -149,7 +151,8 @@ class Http2RpcServer implements RpcServer {
   }
 
   virtualConnection(socket: Socket): VirtualConnection {
-    return new VirtualConnection(this.connectionOptions, socket, this.virtualConnections);
+    const clientName = this.options.gatewayClientName?.(socket);
+    return new VirtualConnection(this.connectionOptions, socket, clientName, this.virtualConnections);
   }
 
   serveVirtual(incoming: IncomingStream, virtualConnection: VirtualConnection): void {
