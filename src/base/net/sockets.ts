@@ -1,5 +1,5 @@
 /** Remote address and TLS status of an accepted connection. */
-import type { Socket } from "node:net";
+import { isIPv6, type Socket, SocketAddress } from "node:net";
 
 const unixNumbers = new WeakMap<Socket, number>();
 let lastUnixNumber = 0;
@@ -18,6 +18,14 @@ export function formatRemoteAddress(socket: Socket): string {
 /** Converts an IPv4-mapped address, which a dual-stack listener reports for IPv4 clients, to plain IPv4. */
 export function plainAddress(address: string): string {
   return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;
+}
+
+/** Returns an IPv6 address, with or without brackets, in the form that a socket reports. Returns any other text unchanged. */
+export function canonicalAddress(text: string): string {
+  const bare = text.replace(/^\[(.*)\]$/, "$1");
+  if (!isIPv6(bare)) return text;
+  const [address = "", ...zone] = bare.split("%");
+  return [plainAddress(new SocketAddress({ address, family: "ipv6" }).address), ...zone].join("%");
 }
 
 /** Whether the connection uses TLS. */

@@ -1,5 +1,6 @@
 /** The limits of one client on this member. api/client-limits.ts chooses the calls that are subject to them. */
 import { status, WireError } from "../../../proto/status.js";
+import { canonicalAddress } from "../../base/net/sockets.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ClientLimit, ClientLimitsConfig } from "../config/config.js";
 import { Allowance, type Claim } from "./allowance.js";
@@ -27,10 +28,9 @@ export class ClientLimits {
 
   /** `name` is the client's user, otherwise its certificate name, otherwise its host. */
   constructor(config: ClientLimitsConfig, name: string, clock: Clock) {
-    // An IPv6 address may be configured with or without brackets.
-    const plain = name.replace(/^\[(.*:.*)\]$/, "$1");
+    const canonical = canonicalAddress(name);
     const valueOf = (limit: ClientLimit | undefined): number =>
-      limit?.users?.get(name) ?? limit?.users?.get(plain) ?? limit?.max ?? 0;
+      [...(limit?.users ?? [])].find(([own]) => canonicalAddress(own) === canonical)?.[1] ?? limit?.max ?? 0;
     const rate = (perSecond: number): Allowance | undefined =>
       perSecond === 0 ? undefined : new Allowance({ clock, capacity: perSecond, perSecond, waitMsMax: rateWaitMsMax });
     const capacity = valueOf(config.connections);

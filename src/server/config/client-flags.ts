@@ -1,7 +1,15 @@
 /** The flags for per-client limits and the access log. */
+import { isIP } from "node:net";
+import { canonicalAddress } from "../../base/net/sockets.js";
 import { text } from "../../serving/flags.js";
 import type { ClientLimit } from "./config.js";
 import { BadValue, choice, integer, parseWritten, type ServerFlag } from "./flag-types.js";
+
+/** Whether a name is an IP address followed by a prefix length or a port. No client would match it. */
+function isRangeOrPort(name: string): boolean {
+  const host = /^(.+)[/:]\d+$/.exec(name)?.[1];
+  return host !== undefined && isIP(name) === 0 && isIP(canonicalAddress(host)) !== 0;
+}
 
 /** A flag that takes a default and overrides for single clients, as in `100,backup=0,ci=10`. A config file may also use a list. */
 function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
@@ -9,12 +17,15 @@ function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
   const parse = (given: string): ClientLimit => {
     // The default has the empty name.
     const values = new Map<string, number>();
-    for (const word of given === "" ? [] : given.split(",").map((part) => part.trim())) {
+    for (const word of given === "" ? [] : given.split(/(?<!\\),/).map((part) => part.replaceAll("\\,", ",").trim())) {
       const at = word.lastIndexOf("=");
-      const user = word.slice(0, Math.max(at, 0)).trim();
+      const user = canonicalAddress(word.slice(0, Math.max(at, 0)).trim());
       if (word === "") throw new BadValue("contains an empty item");
       if (at === 0) throw new BadValue(`contains ${JSON.stringify(word)}, which lacks a user name`);
-      if (values.has(user)) throw new BadValue(`has two ${at < 0 ? "defaults" : `values for ${JSON.stringify(user)}`}`);
+      if (isRangeOrPort(user))
+        throw new BadValue(`contains ${JSON.stringify(user)}: use an IP address without a range or port`);
+      if (at < 0 && values.has("")) throw new BadValue("has two defaults; write a comma in a name as \\,");
+      if (values.has(user)) throw new BadValue(`has two values for ${JSON.stringify(user)}`);
       values.set(user, number.parse(word.slice(at + 1).trim()));
     }
     const max = values.get("") ?? 0;

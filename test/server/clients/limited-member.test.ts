@@ -131,6 +131,12 @@ it("delays a streamed range between its messages, but not a health check", async
 it.each([
   ["--max-client-watches=1,2", "has two defaults"],
   ["--max-client-watches=a=1,a=2", 'has two values for "a"'],
+  ["--max-client-watches=::1=1,[0::1]=2", 'has two values for "::1"'],
+  ["--max-client-watches=5,Acme,Inc.=1", "write a comma in a name as \\,"],
+  ["--max-client-watches=10.0.0.0/8=1", "without a range or port"],
+  ["--max-client-watches=fd00::/8=1", "without a range or port"],
+  ["--max-client-watches=10.0.0.7:2379=1", "without a range or port"],
+  ["--max-client-watches=[::1]:2379=1", "without a range or port"],
   ["--max-client-watches=1,", "contains an empty item"],
   ["--max-client-watches==1", "lacks a user name"],
   ["--max-client-watches=ada", "must be an integer"],
@@ -143,4 +149,11 @@ it.each([
 ])("refuses %s", (flag, message) => {
   const parsed = parseConfig({ argv: flag.split(" "), env: {}, readFile: () => "" });
   expect(parsed).toMatchObject({ kind: "error", message: expect.stringContaining(message) });
+});
+
+it("reads names with commas, backslashes, slashes and colons", () => {
+  const argv = ["--max-client-watches", String.raw`5,Acme\, Inc.=1,CORP\ada=2,team/7=3,job:8=4,fd00::1:2=6`];
+  const users = new Map(Object.entries({ "Acme, Inc.": 1, "CORP\\ada": 2, "team/7": 3, "job:8": 4, "fd00::1:2": 6 }));
+  const parsed = parseConfig({ argv, env: {}, readFile: () => "" });
+  expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
 });
