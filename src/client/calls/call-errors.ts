@@ -84,7 +84,11 @@ interface TimeoutCauses {
   /** Describes the last time during this call that an endpoint had no leader or too many requests. */
   readonly refusal: string | undefined;
   readonly cause: unknown;
+  readonly nowMs: number;
 }
+
+/** A failure that precedes the call by this long is shown with its age. The client may not have tried that endpoint since. */
+const oldFailureMs = 5000;
 
 interface TimeLimit {
   readonly timeoutMs: number;
@@ -98,12 +102,16 @@ export function timedOut(
   { called }: RequestDescription,
   { timeoutMs, totalMs = timeoutMs, triedInVain }: TimeLimit,
   details: CallFacts,
-  { eligibleEndpoints, lookupFailure, refusal, cause }: TimeoutCauses,
+  { eligibleEndpoints, lookupFailure, refusal, cause, nowMs }: TimeoutCauses,
 ): EtcdError {
   const failed = eligibleEndpoints.flatMap(({ name, failure }) =>
     failure === undefined ? [] : [{ name, ...failure }],
   );
-  const texts = failed.map((failure) => `${failure.name}: ${failure.cause.message}`);
+  const texts = failed.map((failure) => {
+    const ageMs = nowMs - failure.atMs;
+    const age = ageMs < totalMs + oldFailureMs ? "" : `, ${Math.round(ageMs / 1000)} s ago`;
+    return `${failure.name}: ${failure.cause.message}${age}`;
+  });
   if (lookupFailure !== undefined) texts.push(lookupFailure.message);
   if (refusal !== undefined) texts.unshift(refusal);
   const why = texts.length === 0 ? "" : ` (${texts.join("; ")})`;

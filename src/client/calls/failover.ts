@@ -463,6 +463,7 @@ export class Attempts {
       lookupFailure: context.endpoints.lookupFailure,
       refusal: this.refusal,
       cause: error,
+      nowMs: context.settings.clock.now(),
     };
     throw timedOut(request, bounds, this.callDetails(endpoint), causes);
   }

@@ -240,6 +240,22 @@ describe("a write", () => {
     );
   });
 
+  it.each([
+    [0, ""],
+    [15_000, ", 16 s ago"],
+  ])("reports the age of an endpoint's failure %i ms before the call that timed out", async (pauseMs, age) => {
+    vi.useFakeTimers();
+    const refused = { grpcStatus: Code.UNAVAILABLE, message: "connect ECONNREFUSED", sent: false };
+    const late = { grpcStatus: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
+    const { transport, client } = scripted([refused, "ok", "ok", late]);
+    // After two puts, it is the turn of the endpoint that has not failed.
+    for (let n = 0; n < 2; n++) await client.put("k", "v");
+    await vi.advanceTimersByTimeAsync(pauseMs);
+    transport.onAttempt = () => vi.advanceTimersByTime(900);
+    const { message } = await catchError(client.put("k", "v", { timeoutMs: 900 }));
+    expect(message).toMatch(new RegExp(`^put: timed out after 900 ms \\([ab]: connect ECONNREFUSED${age}\\)$`));
+  });
+
   it("requires a leader, as does a linearizable read", async () => {
     const { transport, client } = scripted([]);
     await client.put("k", "v");
