@@ -41,6 +41,17 @@ export class MessageReader {
     return view.length < frameHeaderBytes ? 0 : frameHeaderBytes + view.readUInt32BE(1);
   }
 
+  /**
+   * The size of the next message after decompression, as its sender states it. Undefined if the message is compressed and incomplete,
+   * because gzip states the size at the end.
+   */
+  get inflatedBytes(): number | undefined {
+    const { view } = this.bytes;
+    const end = this.announcedBytes;
+    if (view[0] !== 1 || end < frameHeaderBytes + 4) return Math.max(end - frameHeaderBytes, 0);
+    return view.length < end ? undefined : view.readUInt32LE(end - 4);
+  }
+
   /** Number of buffered bytes that have not been returned as messages. */
   get bufferedBytes(): number {
     return this.bytes.length;

@@ -388,7 +388,9 @@ export class Stream {
       this.hasReportedEnd = true;
       listener.onEnd(this.receivedTrailers);
     }
-    if (!this.isOver || (this.failure === undefined && !this.hasReportedEnd)) return;
+    // A paused client may still want the response. A server that has responded has no use for the rest of the request.
+    const isAwaited = this.failure === undefined && !this.hasReportedEnd && this.host.role === "client";
+    if (!this.isOver || isAwaited) return;
     // A paused listener will not read the remaining data.
     this.dropReceived();
     this.state = "closed";

@@ -50,7 +50,8 @@ export interface ClientPorts {
 export async function openClientPorts(options: ClientPortsOptions): Promise<ClientPorts> {
   const { config, reserve } = options;
   const isSplit = config.listenClientHttpUrls.length > 0;
-  const rpc = createRpc(options, isSplit ? undefined : (request) => serveOverHttp2(handler, request));
+  const overHttp2 = (request: Http2Request): void => serveOverHttp2(handler, request);
+  const rpc = createRpc(options, isSplit ? undefined : overHttp2);
   const gateway = config.jsonGateway ? createGateway(rpc, options) : undefined;
   const handler = createHttpHandler({
     ...httpOptions(options, "all"),
@@ -59,12 +60,15 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
   const http = createHttpServer(handler, { upgrades: gateway });
   const metricsServer = createHttpServer(createHttpHandler(httpOptions(options, "metrics")));
   const metrics = (socket: Socket): void => metricsServer.accept(socket);
+  // Use the certificate's common name as the user name only with --client-cert-auth.
+  const userName = (certificateName: string | undefined): string | undefined =>
+    config.clientCertAuth ? certificateName : undefined;
   const requests = clientRequests({
     clientUrls: config.listenClientUrls,
     clientHttpUrls: config.listenClientHttpUrls,
     metricsUrls: config.listenMetricsUrls,
-    // Use the certificate's common name as the user name only with --client-cert-auth.
-    grpc: (socket, { certificateName }) => rpc.accept(socket, config.clientCertAuth ? certificateName : undefined),
+    grpc: (socket, { certificateName }) => rpc.accept(socket, userName(certificateName)),
+    httpOverHttp2: (socket, { certificateName }) => rpc.acceptHttp(socket, userName(certificateName), overHttp2),
     http: (socket) => http.accept(socket),
     metrics,
   });

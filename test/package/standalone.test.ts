@@ -113,6 +113,16 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     expect((await readFile(join(chrootDir, "bin/litecd"))).includes(join(root, "dist/single"))).toBe(false);
   });
 
+  it("recognizes two spellings of one IPv6 address", async () => {
+    const refused = inChroot(
+      "/bin/litecd",
+      "--max-client-watches=::1=1,0:0:0:0:0:0:0:1=2",
+      "--client-limit-mode=report",
+      "--access-log=stdout",
+    );
+    await expect(refused).rejects.toThrow('has two values for "::1"');
+  });
+
   it("exports traces with its bundled grpc-js", async () => {
     const [client = 0, peer = 0, port = 0] = await freePorts(3);
     const paths: unknown[] = [];

@@ -4,9 +4,10 @@
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
-import { isIP, isIPv6, SocketAddress } from "node:net";
+import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
 import { fileName } from "../../base/files/file-names.js";
+import { canonicalIpv6 } from "../../base/net/sockets.js";
 import { decodeText } from "../../base/text/text-encoding.js";
 import { formatBundle } from "../../certificates/bundle.js";
 import type { PerCa } from "../../certificates/ca-file.js";
@@ -115,7 +116,7 @@ function parseMember(text: string): Member {
 function parseHost(text: string): string {
   const host = text.replace(/^\[(.*)\]$/, "$1").toLowerCase();
   if (isIPv6(host) && !host.includes("%")) {
-    const canonical = new SocketAddress({ address: host, family: "ipv6" }).address;
+    const canonical = canonicalIpv6(host);
     if (canonical !== "::") return canonical;
   }
   const isName = /^\w[\w-]*(?:\.\w[\w-]*)*$/.test(host) && !/^[\d.]+$/.test(host);

@@ -1,5 +1,5 @@
 /** Remote address and TLS status of an accepted connection. */
-import { isIPv6, type Socket, SocketAddress } from "node:net";
+import { isIPv6, type Socket } from "node:net";
 
 const unixNumbers = new WeakMap<Socket, number>();
 let lastUnixNumber = 0;
@@ -25,7 +25,17 @@ export function canonicalAddress(text: string): string {
   const bare = text.replace(/^\[(.*)\]$/, "$1");
   if (!isIPv6(bare)) return text;
   const [address = "", ...zone] = bare.split("%");
-  return [plainAddress(new SocketAddress({ address, family: "ipv6" }).address), ...zone].join("%");
+  return [plainAddress(canonicalIpv6(address)), ...zone].join("%");
+}
+
+/** Returns the shortest spelling of an IPv6 address that has no zone. Bun's `SocketAddress` would keep the given spelling. */
+export function canonicalIpv6(address: string): string {
+  const shortest = new URL(`http://[${address}]`).hostname.slice(1, -1);
+  const groups = /^::ffff:(\w+):(\w+)$/
+    .exec(shortest)
+    ?.slice(1)
+    .map((group) => Number.parseInt(group, 16));
+  return groups === undefined ? shortest : `::ffff:${groups.flatMap((group) => [group >> 8, group & 255]).join(".")}`;
 }
 
 /** Whether the connection uses TLS. */

@@ -5,11 +5,18 @@ import { text } from "../../serving/flags.js";
 import type { ClientLimit } from "./config.js";
 import { BadValue, choice, integer, parseWritten, type ServerFlag } from "./flag-types.js";
 
-/** Whether a name is an IP address followed by a prefix length or a port. No client would match it. */
-function isRangeOrPort(name: string): boolean {
-  const host = /^(.+)[/:]\d+$/.exec(name)?.[1];
-  return host !== undefined && isIP(name) === 0 && isIP(canonicalAddress(host)) !== 0;
+/** Whether a name looks like an IP address but is not one, such as a range, a URL or an address with a port. No client would match it. */
+function isMalformedAddress(name: string): boolean {
+  if (isIP(name) !== 0) return false;
+  const bare = name.replace(/^\w+:\/\//, "");
+  const isLikeIpv4 = /^\[?\d+\.(\*|\d+\.)[\d.*/:\]-]*$/.test(bare);
+  return isLikeIpv4 || isIP(bare.replace(/^\[/, "").split(/[\]/*-]/)[0] ?? "") === 6;
 }
+
+/** An item of a config file's list has one name, so its commas need no escape. */
+const escapeCommas = (item: unknown): unknown => (typeof item === "string" ? item.replace(/(?<!\\),/g, "\\,") : item);
+
+const commaHint = "write a comma in a name as \\,";
 
 /** A flag that takes a default and overrides for single clients, as in `100,backup=0,ci=10`. A config file may also use a list. */
 function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
@@ -22,9 +29,13 @@ function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
       const user = canonicalAddress(word.slice(0, Math.max(at, 0)).trim());
       if (word === "") throw new BadValue("contains an empty item");
       if (at === 0) throw new BadValue(`contains ${JSON.stringify(word)}, which lacks a user name`);
-      if (isRangeOrPort(user))
-        throw new BadValue(`contains ${JSON.stringify(user)}: use an IP address without a range or port`);
-      if (at < 0 && values.has("")) throw new BadValue("has two defaults; write a comma in a name as \\,");
+      if (isMalformedAddress(user))
+        throw new BadValue(
+          `contains ${JSON.stringify(user)}, which is not a single IP address: ranges and ports are not supported`,
+        );
+      if (at < 0 && values.has("")) throw new BadValue(`has two defaults; ${commaHint}`);
+      if (at < 0 && given.includes("=") && !/^-?\d/.test(word))
+        throw new BadValue(`contains ${JSON.stringify(word)}, which has no value; ${commaHint}`);
       if (values.has(user)) throw new BadValue(`has two values for ${JSON.stringify(user)}`);
       values.set(user, number.parse(word.slice(at + 1).trim()));
     }
@@ -37,7 +48,7 @@ function limit(meaning: string, unit?: "bytes"): ServerFlag<ClientLimit> {
     defaultText: "0",
     meaning,
     parse,
-    fromFile: (value) => parseWritten(Array.isArray(value) ? value : [value], parse),
+    fromFile: (value) => parseWritten(Array.isArray(value) ? value.map(escapeCommas) : [value], parse),
   };
 }
 

@@ -114,7 +114,7 @@ export const largeRequestBytes = 4 * 1024;
 const largeRequestsBytesMax = 96 << 20;
 
 /**
- * Limits the total size of a connection's large requests, from their first byte until their call ends. Further ones wait in order of
+ * Limits the total size of a connection's large requests, from their first byte until their call and its handler end. Further ones wait in order of
  * arrival. Their data stays with the client, because their streams are paused.
  */
 export class LargeRequests {

@@ -85,6 +85,7 @@ export class Call implements CallContext, StreamListener {
   private waitingBytes = 0;
   private wasDequeued = false;
   private isLarge = false;
+  private hasLargeHandler = false;
   private whenDrained: (() => void) | undefined;
   /** When a large response, or a chunk of it, was last queued or sent. */
   private movedMs = 0;
@@ -264,7 +265,14 @@ export class Call implements CallContext, StreamListener {
 
   /** Counts a handler as running. Call the returned function when the handler finishes. */
   trackHandler(): () => void {
-    return this.host.load.trackHandler();
+    const done = this.host.load.trackHandler();
+    if (!this.isLarge) return done;
+    this.hasLargeHandler = true;
+    return () => {
+      done();
+      this.hasLargeHandler = false;
+      this.leaveIfDone();
+    };
   }
 
   /** Whether a new request must wait because the client has too many unread responses. */
@@ -288,12 +296,19 @@ export class Call implements CallContext, StreamListener {
   private mayRead(): boolean {
     const { largeRequests, options } = this.host;
     if (this.isLarge || largeRequests === undefined) return true;
-    const bytes = this.reader.announcedBytes - frameHeaderBytes;
+    const sentBytes = this.reader.announcedBytes - frameHeaderBytes;
+    // A short compressed request is looked at again when it is complete.
+    const bytes = this.reader.inflatedBytes ?? (sentBytes < largeRequestBytes ? 0 : options.messageBytesMax);
     // An oversized request fails at once.
-    if (bytes < largeRequestBytes || bytes > options.messageBytesMax) return true;
+    if (bytes < largeRequestBytes || Math.max(bytes, sentBytes) > options.messageBytesMax) return true;
     if (this.streaming || !this.method.path.startsWith("/etcdserverpb.KV/")) return true;
     this.isLarge = true;
     return largeRequests.enter(this, bytes);
+  }
+
+  /** The handler of a cancelled call still holds its request, for example in the queue of writes. */
+  private leaveIfDone(): void {
+    if (this.isLarge && this.hasEnded && !this.hasLargeHandler) this.host.largeRequests?.leave(this);
   }
 
   private deliver(): void {
@@ -346,15 +361,13 @@ export class Call implements CallContext, StreamListener {
     this.hasEnded = true;
     this.cancelDeadline?.();
     this.whenDrained?.();
-    // Unread data would otherwise stay in the stream, and count against the connection's flow control for good.
-    if (this.isPaused) this.incoming.stream.resume();
     this.setChargedBytes(0); // Releasing bytes cannot throw.
     const { handled, handlingSeconds } = this.counts;
     handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
     handlingSeconds?.observe((this.host.options.clock.monotonicMs() - this.startedMs) / 1000);
     this.account?.ended(wireStatus.code);
     this.host.callEnded(this);
-    if (this.isLarge) this.host.largeRequests?.leave(this);
+    this.leaveIfDone();
     if (this.wasDequeued) this.host.load.next();
   }
 

@@ -22,8 +22,14 @@ import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Metrics } from "../metrics/definitions.js";
-import { Connection, type ConnectionOptions, type KeepaliveLimits, VirtualConnection } from "./connection.js";
-import { defaultLoadLimits, type LoadLimits } from "./connection-memory-limits.js";
+import {
+  Connection,
+  type ConnectionEvents,
+  type ConnectionOptions,
+  type KeepaliveLimits,
+  VirtualConnection,
+} from "./connection.js";
+import { defaultLoadLimits, type LargeRequests, type LoadLimits } from "./connection-memory-limits.js";
 import { isFromGoClient, LeaderWatch, learnerServes, pausedMemberServes, tryAnotherMember } from "./degraded-member.js";
 import { serve } from "./handlers.js";
 import { ElectionHold } from "./hold-calls-during-election.js";
@@ -77,11 +83,14 @@ export interface RpcServerOptions {
 export interface PlainHttpRequest extends ParsedHeaders {
   readonly stream: Stream;
   readonly socket: Socket;
+  readonly largeRequests: LargeRequests;
 }
 
 export interface RpcServer {
   /** Takes over an HTTP/2 connection. `certificateName` is the name in the client's verified certificate. */
   accept(socket: Socket, certificateName?: string): void;
+  /** Takes over an HTTP/2 connection on a port that serves no gRPC, and passes all of its requests to `onRequest`. */
+  acceptHttp(socket: Socket, certificateName: string | undefined, onRequest: (request: PlainHttpRequest) => void): void;
   /**
    * Creates a virtual connection, which groups the calls of one JSON gateway client. Close the virtual connection when the client
    * disconnects.
@@ -139,9 +148,23 @@ class Http2RpcServer implements RpcServer {
   }
 
   accept(socket: Socket, certificateName?: string): void {
+    this.open(socket, certificateName, (from, stream, head) => this.routeRequest(from, stream, head));
+  }
+
+  acceptHttp(
+    socket: Socket,
+    certificateName: string | undefined,
+    onRequest: (request: PlainHttpRequest) => void,
+  ): void {
+    this.open(socket, certificateName, ({ largeRequests }, stream, head) =>
+      onRequest({ ...head, stream, socket, largeRequests }),
+    );
+  }
+
+  private open(socket: Socket, certificateName: string | undefined, onRequest: ConnectionEvents["onRequest"]): void {
     if (this.closing) return void socket.destroy();
     const connection = new Connection(socket, certificateName, this.connectionOptions, {
-      onRequest: (from, stream, head) => this.routeRequest(from, stream, head),
+      onRequest,
       onClose: (gone) => {
         this.connections.delete(gone);
         if (this.connections.size === 0) this.onAllClosed?.();
@@ -174,10 +197,10 @@ class Http2RpcServer implements RpcServer {
 
   private routeRequest(connection: Connection, stream: Stream, head: ParsedHeaders): void {
     const { onHttpRequest } = this.options;
-    const { socket } = connection;
+    const { socket, largeRequests } = connection;
     // Browsers and curl negotiate HTTP/2 in the TLS handshake and then send ordinary HTTP requests.
     if (onHttpRequest !== undefined && isEncrypted(socket) && !this.closing && !mayBeGrpc(head.headers)) {
-      return onHttpRequest({ ...head, stream, socket });
+      return onHttpRequest({ ...head, stream, socket, largeRequests });
     }
     // An object spread would take several percent of the time of a get.
     this.begin({ headers: head.headers, rawHeaders: head.rawHeaders, stream }, connection);

@@ -12,6 +12,7 @@ import { Readable, Writable } from "node:stream";
 import { connectionFields, type FieldMap, type ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
+import { type LargeRequests, largeRequestBytes } from "../grpc/connection-memory-limits.js";
 
 export interface HttpServer {
   /** Takes over an HTTP/1 connection. */
@@ -159,22 +160,36 @@ function withoutUpgradeOptions(options: string): string {
 export interface Http2Request extends ParsedHeaders {
   readonly stream: Stream;
   readonly socket: Socket;
+  readonly largeRequests: LargeRequests;
 }
+
+/** The size that counts for a large body without `content-length`: that of the largest put under the default limits. */
+const unknownBodyBytes = 2 << 20;
 
 /**
  * Serves an HTTP/2 request with an HTTP/1 handler. The request and response objects that the handler receives implement only the parts of
  * Node's API that litecd uses.
  */
-export function serveOverHttp2(handler: RequestListener, { stream, socket, headers, rawHeaders }: Http2Request): void {
+export function serveOverHttp2(handler: RequestListener, incoming: Http2Request): void {
+  const { stream, socket, headers, rawHeaders, largeRequests } = incoming;
   const request = new RequestOverHttp2(stream, { headers, rawHeaders }, socket);
   const response = new ResponseOverHttp2(stream, headers[":method"] === "HEAD" ? "headers-only" : "body");
+  let isUndecided = /^\/v3\w*\/kv\//.test(headers[":path"] ?? "");
+  const waiter = { resume: () => request.setWaiting(false) };
   stream.listen({
     onData: (chunk) => {
+      // Decide at the first chunk. Later, the stream has its full window, and a pause would leave that much data unread.
+      if (isUndecided) {
+        const bytes = Number(headers["content-length"] ?? (chunk.length < largeRequestBytes ? 0 : unknownBodyBytes));
+        if (bytes >= largeRequestBytes && !largeRequests.enter(waiter, bytes)) request.setWaiting(true);
+        isUndecided = false;
+      }
       if (!request.push(chunk)) stream.pause();
     },
     onEnd: () => void request.push(null),
     onDrain: () => undefined,
     onClose: () => {
+      largeRequests.leave(waiter);
       request.destroy();
       response.destroy();
     },
@@ -189,6 +204,7 @@ class RequestOverHttp2 extends Readable {
   readonly rawHeaders: readonly string[];
   readonly socket: Socket;
   private readonly stream: Stream;
+  private isWaiting = false;
 
   constructor(stream: Stream, { headers, rawHeaders }: ParsedHeaders, socket: Socket) {
     super();
@@ -200,8 +216,15 @@ class RequestOverHttp2 extends Readable {
     this.socket = socket;
   }
 
+  /** Keeps the rest of the body with the client, even if the handler asks for it. */
+  setWaiting(isWaiting: boolean): void {
+    this.isWaiting = isWaiting;
+    if (isWaiting) this.stream.pause();
+    else this.stream.resume();
+  }
+
   override _read(): void {
-    this.stream.resume();
+    if (!this.isWaiting) this.stream.resume();
   }
 }
 

@@ -129,6 +129,8 @@ export interface ClientPlan {
   readonly metricsUrls: readonly string[];
   readonly grpc: Accept;
   readonly http: Accept;
+  /** Serves HTTP/2 without gRPC. As in etcd, this requires TLS. */
+  readonly httpOverHttp2: Accept;
   readonly metrics: Accept;
 }
 
@@ -137,11 +139,13 @@ export interface ClientPlan {
  * gRPC. Metrics URLs serve only the metrics and health endpoints.
  */
 export function clientRequests(plan: ClientPlan): readonly ListenRequest[] {
-  const { grpc, http, metrics } = plan;
+  const { grpc, http, httpOverHttp2, metrics } = plan;
   const split = plan.clientHttpUrls.length > 0;
   return [
     ...plan.clientUrls.map((url) => (split ? { url, http2: grpc } : { url, http1: http, http2: grpc })),
-    ...plan.clientHttpUrls.map((url) => ({ url, http1: http })),
+    ...plan.clientHttpUrls.map((url) =>
+      isSecureUrl(url) ? { url, http1: http, http2: httpOverHttp2 } : { url, http1: http },
+    ),
     ...plan.metricsUrls.map((url) => ({ url, http1: metrics })),
   ];
 }

@@ -133,10 +133,24 @@ it.each([
   ["--max-client-watches=a=1,a=2", 'has two values for "a"'],
   ["--max-client-watches=::1=1,[0::1]=2", 'has two values for "::1"'],
   ["--max-client-watches=5,Acme,Inc.=1", "write a comma in a name as \\,"],
-  ["--max-client-watches=10.0.0.0/8=1", "without a range or port"],
-  ["--max-client-watches=fd00::/8=1", "without a range or port"],
-  ["--max-client-watches=10.0.0.7:2379=1", "without a range or port"],
-  ["--max-client-watches=[::1]:2379=1", "without a range or port"],
+  ["--max-client-watches=Doe,John=1", "write a comma in a name as \\,"],
+  ...[
+    "10.0.0.0/8",
+    "10.0.0.0/255.0.0.0",
+    "10.0.0.1-10.0.0.9",
+    "10.0.0.*",
+    "10.*",
+    "10.0.0.7:2379",
+    "[10.0.0.7]",
+    "010.000.000.007",
+    "http://10.0.0.7",
+    "fd00::/8",
+    "[::1/128]",
+    "fd00::1-fd00::9",
+    "fd00::*",
+    "[::1]:2379",
+    "https://[::1]",
+  ].map((name) => [`--max-client-watches=${name}=1`, "is not a single IP address"]),
   ["--max-client-watches=1,", "contains an empty item"],
   ["--max-client-watches==1", "lacks a user name"],
   ["--max-client-watches=ada", "must be an integer"],
@@ -152,8 +166,20 @@ it.each([
 });
 
 it("reads names with commas, backslashes, slashes and colons", () => {
-  const argv = ["--max-client-watches", String.raw`5,Acme\, Inc.=1,CORP\ada=2,team/7=3,job:8=4,fd00::1:2=6`];
-  const users = new Map(Object.entries({ "Acme, Inc.": 1, "CORP\\ada": 2, "team/7": 3, "job:8": 4, "fd00::1:2": 6 }));
+  const argv = [
+    "--max-client-watches",
+    String.raw`5,Acme\, Inc.=1,CORP\ada=2,team/7=3,job:8=4,fd00::1:2=6,10.0.0.7.example=7`,
+  ];
+  const users = new Map(
+    Object.entries({ "Acme, Inc.": 1, "CORP\\ada": 2, "team/7": 3, "job:8": 4, "fd00::1:2": 6, "10.0.0.7.example": 7 }),
+  );
   const parsed = parseConfig({ argv, env: {}, readFile: () => "" });
+  expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
+});
+
+it("takes each item of a config file's list as one client", () => {
+  const readFile = () => String.raw`max-client-watches: [5, "Doe, John=2", 'a\,b=3']`;
+  const users = new Map(Object.entries({ "Doe, John": 2, "a,b": 3 }));
+  const parsed = parseConfig({ argv: ["--config-file=f"], env: {}, readFile });
   expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
 });

@@ -1,10 +1,14 @@
 /** A burst of large requests on one connection is delayed by flow control, and blocks no other call. */
+import { randomBytes } from "node:crypto";
+import { connect } from "node:http2";
+import { gzipSync } from "node:zlib";
 import { expect, it, onTestFinished } from "vitest";
+import { CampaignResponse } from "../../../proto/gen/etcd/election.js";
 import { PutResponse, RangeResponse, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { createClient } from "../../../src/client/index.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "../../server/attacks/frames.js";
 import { rawClient } from "../../support/clients/raw-client.js";
-import { frame as grpcFrame, ManualClock, putBytes, putPath, startRpc } from "./harness.js";
+import { callOn, frame as grpcFrame, ManualClock, putBytes, putPath, startRpc, statusOf } from "./harness.js";
 
 const polling = { timeout: 60_000, interval: 10 };
 const patient = { timeoutMs: 120_000 };
@@ -25,7 +29,7 @@ async function startBlocked(options = {}) {
   const server = await startRpc(
     {
       kv: { put: wait, range: async () => RangeResponse.fromPartial({}) },
-      election: { campaign: wait },
+      election: { campaign: () => wait().then(() => CampaignResponse.fromPartial({})) },
       watch: {
         async *watch(requests) {
           for await (const _ of requests) yield WatchResponse.fromPartial({ created: true });
@@ -117,6 +121,45 @@ it("does not count campaigns, which may wait for ever, and refuses an oversized 
   await expect(kv.put({ key, value: Buffer.alloc(3e6) })).rejects.toThrow("larger than max");
   release();
   await Promise.all([campaigns, puts]);
+}, 120_000);
+
+it.each([
+  ["their stated size if they are short", megabyte, admittedMax],
+  ["the maximum size while that is unknown", randomBytes(30_000), 48],
+])(
+  "counts compressed requests with %s",
+  async (_name, value, admitted) => {
+    const { server, state, release } = await startBlocked();
+    const session = connect(server.url, { maxSessionMemory: 1000 });
+    onTestFinished(() => session.close());
+    const request = { headers: { "grpc-encoding": "gzip" }, body: [grpcFrame(gzipSync(putBytes(value)), 1)] };
+    const puts = Promise.all(Array.from({ length: 150 }, () => callOn(session, request)));
+    await expect.poll(() => state.running, polling).toBeGreaterThanOrEqual(admitted);
+    const small = { ...request, path: "/etcdserverpb.KV/Range", body: [grpcFrame(gzipSync(Buffer.alloc(0)), 1)] };
+    expect(statusOf(await callOn(session, small))).toBe("0");
+    release();
+    expect(new Set((await puts).map(statusOf))).toEqual(new Set(["0"]));
+    expect(state.runningMax).toBe(admitted);
+  },
+  120_000,
+);
+
+it("counts a request that has timed out until its handler ends", async () => {
+  const clock = new ManualClock();
+  const { state, release, endpoint } = await startBlocked({ clock });
+  const client = clients["grpc-js"](endpoint);
+  const first = Promise.allSettled(
+    Array.from({ length: admittedMax }, () => client.put({ key, value: megabyte }, patient)),
+  );
+  await expect.poll(() => state.running, polling).toBe(admittedMax);
+  clock.advance(2 * patient.timeoutMs);
+  expect(await first).toMatchObject(Array.from({ length: admittedMax }, () => ({ status: "rejected" })));
+  const second = client.put({ key, value: megabyte.subarray(0, 5000) }, patient);
+  await client.range({ key });
+  await client.range({ key });
+  expect(state.running).toBe(admittedMax);
+  release();
+  await second;
 }, 120_000);
 
 it("frees the data of requests that time out while they wait", async () => {

@@ -245,7 +245,16 @@ describe("the first bytes", () => {
 });
 
 describe("the client listener plan", () => {
-  const plan = { clientUrls: ["c"], clientHttpUrls: [], metricsUrls: ["m"], grpc: http2, http: http1, metrics: http1 };
+  const httpOverHttp2 = () => {};
+  const plan = {
+    clientUrls: ["c"],
+    clientHttpUrls: [],
+    metricsUrls: ["m"],
+    grpc: http2,
+    http: http1,
+    httpOverHttp2,
+    metrics: http1,
+  };
 
   it("shares the client URLs between gRPC and HTTP", () => {
     expect(clientRequests(plan)).toEqual([
@@ -255,9 +264,10 @@ describe("the client listener plan", () => {
   });
 
   it("removes HTTP from the client URLs if there are separate HTTP URLs", () => {
-    expect(clientRequests({ ...plan, clientHttpUrls: ["h"] })).toEqual([
+    expect(clientRequests({ ...plan, clientHttpUrls: ["h", "https://h"] })).toEqual([
       { url: "c", http2 },
       { url: "h", http1 },
+      { url: "https://h", http1, http2: httpOverHttp2 },
       { url: "m", http1 },
     ]);
   });
