@@ -13,8 +13,9 @@ function isMalformedAddress(name: string): boolean {
   return isLikeIpv4 || isIP(bare.replace(/^\[/, "").split(/[\]/*-]/)[0] ?? "") === 6;
 }
 
-/** An item of a config file's list has one name, so its commas need no escape. */
-const escapeCommas = (item: unknown): unknown => (typeof item === "string" ? item.replace(/(?<!\\),/g, "\\,") : item);
+/** In an item of a config file's list, a comma is part of the name unless it follows a value. */
+const escapeCommas = (item: unknown): unknown =>
+  typeof item === "string" ? item.replace(/(?<!\\|(?:^|=)\s*\d\w*\s*),/g, "\\,") : item;
 
 const commaHint = "write a comma in a name as \\,";
 

@@ -177,9 +177,9 @@ it("reads names with commas, backslashes, slashes and colons", () => {
   expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
 });
 
-it("takes each item of a config file's list as one client", () => {
-  const readFile = () => String.raw`max-client-watches: [5, "Doe, John=2", 'a\,b=3']`;
-  const users = new Map(Object.entries({ "Doe, John": 2, "a,b": 3 }));
+it("needs no escape for the commas of a name in a config file's list", () => {
+  const readFile = () => String.raw`max-client-watches: ["5,x=4,y=6", "Doe, John=2", 'a\,b=3']`;
+  const users = new Map(Object.entries({ x: 4, y: 6, "Doe, John": 2, "a,b": 3 }));
   const parsed = parseConfig({ argv: ["--config-file=f"], env: {}, readFile });
   expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
 });
