@@ -13,9 +13,11 @@
  * large commands wait in a queue. Without the window, a burst would overflow the link to the leader, exceed the leader's own limits, and
  * cause log writes that take seconds.
  *
- * Commands that scan stored data are flow-controlled by their cost. Such a command stays in its window after its call has timed out,
- * because it is still applied. Clients that retry could otherwise fill the log with minutes of work. Expensive commands have a window of
- * their own, so that moderate ones do not queue behind them.
+ * Commands that scan stored data are flow-controlled by their cost. Expensive commands have a window of their own, so that moderate ones do
+ * not queue behind them.
+ *
+ * A command stays in its window after its call has timed out, because it is still applied. Clients that retry could otherwise fill the log
+ * with minutes of work.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/async/cancellation.js";
@@ -345,7 +347,6 @@ export class Proposals {
     if (call === undefined) return undefined;
     this.waiting.delete(sequence);
     this.retries.delete(call.attempt);
-    if (call.window === this.large) this.large.leave(sequence);
     if (this.held.delete(sequence) || call.window?.queued.delete(call)) this.buffer.delete(call);
     return call;
   }

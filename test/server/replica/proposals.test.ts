@@ -283,6 +283,16 @@ describe("large proposals", () => {
     expect(await Promise.race([outcomes.at(-1), queued])).toMatchObject({ message: expected });
   });
 
+  it("stay in the window after a cancellation until they are applied", () => {
+    const { proposals, given: proposed } = burst(3);
+    proposals.fail(1, status.Canceled);
+    proposals.proposeQueued();
+    expect(proposed).toEqual([1, 2]);
+    proposals.settle(1, done);
+    proposals.proposeQueued();
+    expect(proposed).toEqual([1, 2, 3]);
+  });
+
   it("that were lost stop blocking the queue, and are not sent again", () => {
     const { proposals, given: proposed } = burst(5);
     const tick = (nowMs: number): number[] => {
