@@ -186,9 +186,16 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await fixture.go(`/keys/${deep}`);
     await fixture.textbox("Value", "far down").waitFor();
     await fixture.button("Back to the tree").click();
-    const name = page.getByRole("treeitem", { selected: true }).getByText("the-deepest");
-    expect(await name.evaluate((element) => element.scrollWidth <= element.clientWidth)).toBe(true);
-    expect(await topEdge(name)).toBeLessThan(700);
+    await page.getByRole("treeitem", { selected: true }).getByText("the-deepest").waitFor();
+    // The row gets a new element whenever a level above it loads, so find it and measure it in one step.
+    const name = await tree.evaluate((list) => {
+      const element = list.querySelector("[aria-selected=true] .name");
+      if (element === null) return undefined;
+      const { textContent: text, scrollWidth, clientWidth } = element;
+      return { text, fits: clientWidth > 0 && scrollWidth <= clientWidth, top: element.getBoundingClientRect().y };
+    });
+    expect(name).toMatchObject({ text: "the-deepest", fits: true });
+    expect(name?.top).toBeLessThan(700);
     await page.keyboard.press("ArrowLeft");
     await fixture.button(/^List /).click();
     await page.getByRole("row", { name: "the-deepest" }).waitFor();
