@@ -1,7 +1,7 @@
 /**
  * Per-connection memory limits for partially received messages, queued requests and responses that the client has not read. Without these
  * limits, a client could exhaust memory before authenticating. A request fails if too many request bytes are buffered. New requests wait
- * while too many response bytes are unsent or too many handlers are running, and large requests wait for {@link LargeRequests}.
+ * while too many response bytes are unsent or too many handlers are running.
  */
 import { Code, WireError } from "../../../proto/status.js";
 
@@ -103,69 +103,4 @@ export class ConnectionLoad {
     this.calls.clear();
     for (const resume of this.waiting.splice(0)) resume();
   }
-}
-
-/** Smaller requests never wait. All streams of a connection may buffer this much without reaching HTTP/2's limit on unread data. */
-export const largeRequestBytes = 4 * 1024;
-/**
- * Less than the 128 MiB of writes that a member queues, so that one connection's burst is not refused there. More than the 64 MiB that may
- * wait for one client's rate limit, so that such a client does not block the other users of a proxy's connection.
- */
-const largeRequestsBytesMax = 96 << 20;
-
-/**
- * Limits the total size of a connection's large requests, from their first byte until their call and its handler end. Further ones wait in order of
- * arrival. Their data stays with the client, because their streams are paused.
- */
-export class LargeRequests {
-  private readonly onBurst: (isOn: boolean) => void;
-  private readonly admitted = new Map<Resumable, number>();
-  private readonly waiting = new Map<Resumable, number>();
-  private bytes = 0;
-  private isInBurst = false;
-
-  /** A burst starts when a request has to wait, and ends when no large request is left. */
-  constructor(onBurst: (isOn: boolean) => void) {
-    this.onBurst = onBurst;
-  }
-
-  /** Returns whether the call may read its request now. If not, the call is resumed later. Either way, {@link leave} must follow. */
-  enter(call: Resumable, bytes: number): boolean {
-    if (this.bytes < largeRequestsBytesMax) {
-      this.admit(call, bytes);
-      return true;
-    }
-    this.waiting.set(call, bytes);
-    this.setBurst(true);
-    return false;
-  }
-
-  leave(call: Resumable): void {
-    this.waiting.delete(call);
-    this.bytes -= this.admitted.get(call) ?? 0;
-    this.admitted.delete(call);
-    for (const [next, bytes] of this.waiting) {
-      if (this.bytes >= largeRequestsBytesMax) return;
-      this.waiting.delete(next);
-      this.admit(next, bytes);
-      // A call can fail as soon as it resumes. Resuming it here would recurse through the whole queue.
-      queueMicrotask(() => next.resume());
-    }
-    if (this.bytes === 0) this.setBurst(false);
-  }
-
-  private admit(call: Resumable, bytes: number): void {
-    this.admitted.set(call, bytes);
-    this.bytes += bytes;
-  }
-
-  private setBurst(isOn: boolean): void {
-    if (isOn === this.isInBurst) return;
-    this.isInBurst = isOn;
-    this.onBurst(isOn);
-  }
-}
-
-interface Resumable {
-  resume(): void;
 }

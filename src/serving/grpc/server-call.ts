@@ -17,12 +17,13 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
+import { type LargeRequests, largeRequestBytes } from "../../http2/large-requests.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { CallAccount, ConnectionAccount } from "./accounts.js";
-import { type ConnectionLoad, type LargeRequests, largeRequestBytes } from "./connection-memory-limits.js";
+import type { ConnectionLoad } from "./connection-memory-limits.js";
 import { type CallContext, Encoded } from "./handler-types.js";
 import type { CallMetrics, MethodCounts } from "./metrics.js";
 import type { Method } from "./types.js";

@@ -17,6 +17,7 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
+import type { LargeRequests } from "../../http2/large-requests.js";
 import { OutputBudget } from "../../http2/output-budget.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -29,7 +30,7 @@ import {
   type KeepaliveLimits,
   VirtualConnection,
 } from "./connection.js";
-import { defaultLoadLimits, type LargeRequests, type LoadLimits } from "./connection-memory-limits.js";
+import { defaultLoadLimits, type LoadLimits } from "./connection-memory-limits.js";
 import { isFromGoClient, LeaderWatch, learnerServes, pausedMemberServes, tryAnotherMember } from "./degraded-member.js";
 import { serve } from "./handlers.js";
 import { ElectionHold } from "./hold-calls-during-election.js";

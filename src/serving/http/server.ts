@@ -10,9 +10,9 @@ import {
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
 import { connectionFields, type FieldMap, type ParsedHeaders } from "../../http2/headers.js";
+import { type LargeRequests, largeRequestBytes } from "../../http2/large-requests.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
-import { type LargeRequests, largeRequestBytes } from "../grpc/connection-memory-limits.js";
 
 export interface HttpServer {
   /** Takes over an HTTP/1 connection. */

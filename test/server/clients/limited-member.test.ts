@@ -178,8 +178,8 @@ it("reads names with commas, backslashes, slashes and colons", () => {
 });
 
 it("needs no escape for the commas of a name in a config file's list", () => {
-  const readFile = () => String.raw`max-client-watches: ["5,x=4,y=6", "Doe, John=2", 'a\,b=3']`;
+  const file = String.raw`max-client-watches: ["5,x=4,y=6", "Doe, John=2", 'a\,b=3']`;
   const users = new Map(Object.entries({ x: 4, y: 6, "Doe, John": 2, "a,b": 3 }));
-  const parsed = parseConfig({ argv: ["--config-file=f"], env: {}, readFile });
+  const parsed = parseConfig({ argv: ["--config-file=f"], env: {}, readFile: () => file });
   expect(parsed).toMatchObject({ config: { clientLimits: { watches: { max: 5, users } } } });
 });

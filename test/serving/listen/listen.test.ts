@@ -244,8 +244,9 @@ describe("the first bytes", () => {
   });
 });
 
+const httpOverHttp2 = () => {};
+
 describe("the client listener plan", () => {
-  const httpOverHttp2 = () => {};
   const plan = {
     clientUrls: ["c"],
     clientHttpUrls: [],
