@@ -117,7 +117,7 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     const refused = inChroot(
       "/bin/litecd",
       "--max-client-watches=::1=1,0:0:0:0:0:0:0:1=2",
-      "--client-limit-mode=report",
+      // A later check refuses this, so that no server starts if the test fails.
       "--access-log=stdout",
     );
     await expect(refused).rejects.toThrow('has two values for "::1"');

@@ -25,7 +25,7 @@ export interface SlicedReadDependencies extends LongReadDependencies {
 
 export interface ReadCall {
   readonly deps: LongReadDependencies;
-  readonly context: Pick<CallContext, "signal" | "remote" | "metadata" | "certificateName" | "account">;
+  readonly context: Pick<CallContext, "signal" | "remote" | "metadata" | "account">;
   readonly caller: Caller;
 }
 

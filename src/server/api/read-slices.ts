@@ -16,7 +16,7 @@ const sliceMs = 3;
 const countedMsMin = 0.1;
 
 interface Reader {
-  readonly context: Pick<CallContext, "signal" | "remote" | "metadata" | "certificateName" | "account">;
+  readonly context: Pick<CallContext, "signal" | "remote" | "metadata" | "account">;
   readonly caller: Caller;
 }
 

@@ -52,11 +52,11 @@ export async function measureWrite(
 
   const timeout = deadline(clock, measureMsMax);
   const linked = linkSignals(context.signal, timeout.signal);
-  const { remote, metadata, certificateName, account } = context;
+  const { remote, metadata, account } = context;
   const call = {
     deps,
     request,
-    context: { signal: linked.signal, remote, metadata, certificateName, account },
+    context: { signal: linked.signal, remote, metadata, account },
     caller,
   };
   try {

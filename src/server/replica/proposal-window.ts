@@ -41,6 +41,15 @@ export class ProposalWindow<Command extends WeightedCommand> {
     this.stalledMs = undefined;
   }
 
+  /** Removes an applied command, and those that were proposed before it. Commands are applied in order, so those were lost. */
+  applied(sequence: number): void {
+    if (!this.inflight.has(sequence)) return;
+    for (const earlier of this.inflight.keys()) {
+      this.leave(earlier);
+      if (earlier === sequence) return;
+    }
+  }
+
   /** Removes the commands that will never be applied. */
   drop(isLost: (command: Command) => boolean): void {
     for (const command of this.inflight.values()) if (isLost(command)) this.leave(command.sequence);

@@ -164,7 +164,7 @@ export class Proposals {
 
   /** Settles the call whose command was applied. Returns false if there is no such call. */
   settle(sequence: number, { result }: Applied): boolean {
-    for (const window of this.windows) window.leave(sequence);
+    for (const window of this.windows) window.applied(sequence);
     const call = this.take(sequence);
     if (call === undefined) return false;
     if (call.window === this.large) this.largeAppliedMs = this.lastTickMs;

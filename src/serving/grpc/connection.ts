@@ -3,9 +3,9 @@
 import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
 import { timerMsMax } from "../../base/async/timers.js";
+import { LargeRequests, largeRequestBytes } from "../../base/net/large-requests.js";
 import { formatRemoteAddress } from "../../base/net/sockets.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
-import { LargeRequests, largeRequestBytes } from "../../http2/large-requests.js";
 import type { OutputBudget } from "../../http2/output-budget.js";
 import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
@@ -107,6 +107,8 @@ export class Connection extends CallSource {
   readonly largeRequests: LargeRequests = new LargeRequests((isInBurst) =>
     this.http2.setInitialWindow(isInBurst ? largeRequestBytes : streamWindowBytes),
   );
+  /** Whether the client has sent a request other than gRPC. As in etcd, gRPC's limit on pings does not apply to such a client. */
+  servesHttp = false;
   private readonly http2: ServerConnection;
   private readonly events: ConnectionEvents;
   private readonly pings: PingGuard;
@@ -168,6 +170,7 @@ export class Connection extends CallSource {
   }
 
   private handlePing(): void {
+    if (this.servesHttp) return;
     const state = {
       nowMs: this.options.clock.monotonicMs(),
       activeCalls: this.calls.size,

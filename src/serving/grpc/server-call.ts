@@ -4,6 +4,7 @@ import { Code, status, WireError, type WireStatus } from "../../../proto/status.
 import { timerMsMax } from "../../base/async/timers.js";
 import { errorMessage, isError } from "../../base/error-values.js";
 import { InvariantError } from "../../base/invariant.js";
+import { type LargeRequests, largeRequestBytes } from "../../base/net/large-requests.js";
 import {
   type Codec,
   encodeFrame,
@@ -17,14 +18,13 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
-import { type LargeRequests, largeRequestBytes } from "../../http2/large-requests.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { CallAccount, ConnectionAccount } from "./accounts.js";
 import type { ConnectionLoad } from "./connection-memory-limits.js";
-import { type CallContext, Encoded } from "./handler-types.js";
+import { type CallContext, Encoded, proxyClientKey } from "./handler-types.js";
 import type { CallMetrics, MethodCounts } from "./metrics.js";
 import type { Method } from "./types.js";
 
@@ -304,7 +304,8 @@ export class Call implements CallContext, StreamListener {
     if (bytes < largeRequestBytes || Math.max(bytes, sentBytes) > options.messageBytesMax) return true;
     if (this.streaming || !this.method.path.startsWith("/etcdserverpb.KV/")) return true;
     this.isLarge = true;
-    return largeRequests.enter(this, bytes);
+    const { token, authorization = "", [proxyClientKey]: connection = "" } = this.incoming.headers;
+    return largeRequests.enter(this, bytes, { client: token ?? authorization, connection });
   }
 
   /** The handler of a cancelled call still holds its request, for example in the queue of writes. */

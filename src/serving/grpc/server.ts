@@ -7,6 +7,7 @@
 import type { Socket } from "node:net";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { goQuote } from "../../base/go/go-formats.js";
+import type { LargeRequests } from "../../base/net/large-requests.js";
 import { isEncrypted } from "../../base/net/sockets.js";
 import {
   encodingProblem,
@@ -17,7 +18,6 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
-import type { LargeRequests } from "../../http2/large-requests.js";
 import { OutputBudget } from "../../http2/output-budget.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -157,9 +157,7 @@ class Http2RpcServer implements RpcServer {
     certificateName: string | undefined,
     onRequest: (request: PlainHttpRequest) => void,
   ): void {
-    this.open(socket, certificateName, ({ largeRequests }, stream, head) =>
-      onRequest({ ...head, stream, socket, largeRequests }),
-    );
+    this.open(socket, certificateName, (from, stream, head) => onRequest(httpRequest(from, stream, head)));
   }
 
   private open(socket: Socket, certificateName: string | undefined, onRequest: ConnectionEvents["onRequest"]): void {
@@ -198,10 +196,10 @@ class Http2RpcServer implements RpcServer {
 
   private routeRequest(connection: Connection, stream: Stream, head: ParsedHeaders): void {
     const { onHttpRequest } = this.options;
-    const { socket, largeRequests } = connection;
+    const { socket } = connection;
     // Browsers and curl negotiate HTTP/2 in the TLS handshake and then send ordinary HTTP requests.
     if (onHttpRequest !== undefined && isEncrypted(socket) && !this.closing && !mayBeGrpc(head.headers)) {
-      return onHttpRequest({ ...head, stream, socket, largeRequests });
+      return onHttpRequest(httpRequest(connection, stream, head));
     }
     // An object spread would take several percent of the time of a get.
     this.begin({ headers: head.headers, rawHeaders: head.rawHeaders, stream }, connection);
@@ -272,6 +270,12 @@ class Http2RpcServer implements RpcServer {
     if (!this.options.hasLeader()) throw new WireError(shouldRedirect ? tryAnotherMember : status.NoLeader);
     if (method.kind !== "unary") this.leaderWatch.add(call);
   }
+}
+
+/** Marks the connection as one that serves HTTP, and returns the request. */
+function httpRequest(connection: Connection, stream: Stream, head: ParsedHeaders): PlainHttpRequest {
+  connection.servesHttp = true;
+  return { ...head, stream, socket: connection.socket, largeRequests: connection.largeRequests };
 }
 
 /** Quotes a header value for an error message. The value has one character per byte (latin1). */

@@ -9,8 +9,8 @@ import {
 } from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
+import { type LargeRequests, largeRequestBytes } from "../../base/net/large-requests.js";
 import { connectionFields, type FieldMap, type ParsedHeaders } from "../../http2/headers.js";
-import { type LargeRequests, largeRequestBytes } from "../../http2/large-requests.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
 
@@ -181,7 +181,8 @@ export function serveOverHttp2(handler: RequestListener, incoming: Http2Request)
       // Decide at the first chunk. Later, the stream has its full window, and a pause would leave that much data unread.
       if (isUndecided) {
         const bytes = Number(headers["content-length"] ?? (chunk.length < largeRequestBytes ? 0 : unknownBodyBytes));
-        if (bytes >= largeRequestBytes && !largeRequests.enter(waiter, bytes)) request.setWaiting(true);
+        const owner = { client: headers["authorization"] ?? "", connection: "" };
+        if (bytes >= largeRequestBytes && !largeRequests.enter(waiter, bytes, owner)) request.setWaiting(true);
         isUndecided = false;
       }
       if (!request.push(chunk)) stream.pause();

@@ -2,14 +2,16 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, it } from "vitest";
-import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
+import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
-import { type PartialServices, putPath, startRpc } from "../../serving/grpc/harness.js";
+import { type PartialServices, startRpc } from "../../serving/grpc/harness.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
-/** Measured: 690 MB, which comes from the limits in src/serving/grpc/connection-memory-limits.ts and those of the HTTP/2 layer. */
+/** Measured: 565 MB, which comes from the limits in src/serving/grpc/connection-memory-limits.ts and those of the HTTP/2 layer. */
 const connectionBytesMax = 900e6;
 const mebibyte = 1 << 20;
+/** Below this, the test has failed to fill the buffers for requests, responses and unread data. */
+const fullBuffersBytes = (256 + 128 + 64) * mebibyte;
 const polling = { timeout: 60_000, interval: 50 };
 
 setFlagsFromString("--expose-gc");
@@ -31,8 +33,8 @@ function forever({ signal }: CallContext): Promise<never> {
 
 let responses = 0;
 const services: PartialServices = {
+  election: { campaign: (_request, context) => forever(context) },
   kv: {
-    put: async () => PutResponse.fromPartial({}),
     range: async () => ((responses += 1), RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(mebibyte) }] })),
     compact: (_request, context) => forever(context),
   },
@@ -51,11 +53,15 @@ const data = (at: number, payload: Buffer, flags = 0): Buffer =>
   frame({ type: type.data, flags, stream: stream(at), payload });
 const open = (at: number, path: string): Buffer => headers(stream(at), grpcFields(path), flag.endHeaders);
 
-/** Returns the frames of a 2 MB message without its last bytes. */
+/** Returns the frames of a 2 MB message without its last bytes. It is a campaign, because flow control would hold back puts. */
 function partialMessage(at: number): readonly Buffer[] {
   const begin = Buffer.alloc(16_384);
   begin.writeUInt32BE(2_097_152, 1);
-  return [open(at, putPath), data(at, begin), ...Array.from({ length: 126 }, () => data(at, chunk))];
+  return [
+    open(at, "/v3electionpb.Election/Campaign"),
+    data(at, begin),
+    ...Array.from({ length: 126 }, () => data(at, chunk)),
+  ];
 }
 
 /** Returns the frames of a watch stream with thousands of empty requests per frame, which the handler never reads. */
@@ -88,6 +94,7 @@ it("limits the memory of one connection and frees it when the connection closes"
   await expect.poll(() => raw.socket.writableLength, polling).toBe(0);
   await expect.poll(() => responses, polling).toBeGreaterThan(100);
   const worst = usedBytes() - before;
+  expect(worst).toBeGreaterThan(fullBuffersBytes);
   expect(worst).toBeLessThan(connectionBytesMax);
   raw.socket.destroy();
   await expect.poll(() => usedBytes() - before, polling).toBeLessThan(30e6);

@@ -1,8 +1,10 @@
 /** How a member attributes load to clients and prefixes, and how it bounds its tables. */
+
 import { describe, expect, it } from "vitest";
 import { Code } from "../../../proto/status.js";
 import { keyText } from "../../../src/base/keys/keys.js";
 import type { Applied } from "../../../src/server/state/types.js";
+import { callOwner } from "../../../src/serving/grpc/handler-types.js";
 import { op, txn } from "../api/wire.js";
 import { keys, openLoad } from "./fixture.js";
 
@@ -196,4 +198,14 @@ describe("the tables", () => {
     expect(keyText(slow[1]?.key ?? Buffer.alloc(0))).toBe("199".padEnd(256, "k"));
     expect(clients[0]?.total?.errors).toBe(1);
   });
+});
+
+it.each([
+  ["ada", "app", "user ada"],
+  [undefined, "app", "user app"],
+  [undefined, undefined, "10.0.0.1"],
+])("queues the user %s with the certificate name %s as %s", (user, certificateName, client) => {
+  const remote = "10.0.0.1:1";
+  const account = openLoad().connect(remote, "agent", certificateName).begin("Put", keys("k"));
+  expect(callOwner({ remote, metadata: new Map(), account }, user)).toEqual({ client, connection: remote });
 });

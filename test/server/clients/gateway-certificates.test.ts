@@ -32,6 +32,8 @@ it.each([
   onTestFinished(() => session.close());
   const stream = session.request({ ":method": "POST", ":path": "/v3/kv/put", ...headers }).end(body);
   expect((await once(stream.resume(), "response"))[0][":status"]).toBe(200);
+  // A gRPC client would be disconnected at the fourth ping.
+  for (let n = 0; n < 6; n++) expect(await new Promise((resolve) => session.ping(resolve))).toBeNull();
   const agent = new Agent({ ...tls, keepAlive: true });
   onTestFinished(() => agent.destroy());
   const [response] = await once(request(`${url}/v3/kv/put`, { method: "POST", agent, headers }).end(body), "response");

@@ -293,6 +293,13 @@ describe("large proposals", () => {
     expect(proposed).toEqual([1, 2, 3]);
   });
 
+  it("that were lost leave the window when a later one is applied", () => {
+    const { proposals, given: proposed } = burst(5);
+    proposals.settle(2, done);
+    proposals.proposeQueued();
+    expect(proposed).toEqual([1, 2, 3, 4]);
+  });
+
   it("that were lost stop blocking the queue, and are not sent again", () => {
     const { proposals, given: proposed } = burst(5);
     const tick = (nowMs: number): number[] => {

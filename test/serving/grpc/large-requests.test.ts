@@ -19,7 +19,7 @@ const admittedMax = 101;
 
 /** Starts a server whose puts and campaigns wait until the test releases them. */
 async function startBlocked(options = {}) {
-  const state = { blocked: [] as (() => void)[], isOpen: false, running: 0, runningMax: 0 };
+  const state = { blocked: [] as (() => void)[], keys: [] as string[], isOpen: false, running: 0, runningMax: 0 };
   const wait = async () => {
     state.runningMax = Math.max(state.runningMax, ++state.running);
     if (!state.isOpen) await new Promise<void>((resolve) => state.blocked.push(resolve));
@@ -28,7 +28,10 @@ async function startBlocked(options = {}) {
   };
   const server = await startRpc(
     {
-      kv: { put: wait, range: async () => RangeResponse.fromPartial({}) },
+      kv: {
+        put: (request) => (state.keys.push(Buffer.from(request.key).toString()), wait()),
+        range: async () => RangeResponse.fromPartial({}),
+      },
       election: { campaign: () => wait().then(() => CampaignResponse.fromPartial({})) },
       watch: {
         async *watch(requests) {
@@ -75,6 +78,27 @@ it.each(Object.entries(clients))(
       expect(await puts).toHaveLength(300);
       expect(state.runningMax).toBe(admittedMax);
     }
+  },
+  120_000,
+);
+
+it.each(["token", "litecd-proxy-client"])(
+  "does not queue a put behind the backlog of a caller with another %s",
+  async (header) => {
+    const { state, release, endpoint } = await startBlocked();
+    const client = clients["grpc-js"](endpoint);
+    const put = (caller: string, value: Buffer) =>
+      client.put({ key: Buffer.from(caller), value }, { ...patient, metadata: { [header]: caller } });
+    const noisy = Promise.all(Array.from({ length: 200 }, () => put("noisy", megabyte)));
+    await expect.poll(() => state.running, polling).toBe(admittedMax);
+    const quiet = put("quiet", megabyte);
+    // The first bytes of every earlier call arrive before the second of these.
+    for (let n = 0; n < 2; n++) await client.range({ key });
+    for (const finish of state.blocked.splice(0, 2)) finish();
+    await expect.poll(() => state.keys.length, polling).toBe(admittedMax + 2);
+    expect(state.keys).toContain("quiet");
+    release();
+    await Promise.all([noisy, quiet]);
   },
   120_000,
 );
