@@ -24,6 +24,8 @@ export function createPrompter(passwordCommand: readonly string[] | undefined): 
 const noticeDelayMs = 1_000;
 /** Longer than the default `--dial-timeout`, after which most TLS failures end the command with an error. */
 const scriptNoticeDelayMs = 3_000;
+/** Longer than the usual restart of a server, which needs no mention in a script's log. */
+const longOutageMs = 30_000;
 
 /**
  * Reports on stderr why a client has no connection, or that a server refuses its requests. The same message is not repeated. The caller
@@ -31,7 +33,7 @@ const scriptNoticeDelayMs = 3_000;
  *
  * On a terminal, a notice appears after a short delay. Otherwise the report is a log line in etcdctl's format. That line is written only
  * for problems that may need intervention: a permanent failure after the client was connected, a TLS failure that delays the first
- * connection, or "too many requests".
+ * connection, any failure that lasts 30 s, or "too many requests".
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -43,6 +45,8 @@ export class OutageNotice implements Disposable {
   /** The messages of the current outage. */
   private readonly reported = new Set<string>();
   private readonly startedMs = performance.now();
+  /** The time of the current outage's first failure. */
+  private outageSinceMs: number | undefined;
 
   /** Create this object just before the client is used, because the delay before the first notice starts here. */
   constructor(client: EtcdClient) {
@@ -66,6 +70,7 @@ export class OutageNotice implements Disposable {
       this.wasConnected = true;
       this.reported.clear();
       this.reason = "";
+      this.outageSinceMs = undefined;
       clearTimeout(this.timer);
       this.timer = undefined;
     } else if (event.type === "unhealthy" && event.cause.message === status.TooManyRequests.message) {
@@ -74,16 +79,17 @@ export class OutageNotice implements Disposable {
     } else if (event.type === "unhealthy" && this.client.state !== "connected") {
       const { endpoint, cause } = event;
       this.reason = withFlagNames(`${endpoint}: ${cause.message}`);
+      this.outageSinceMs ??= performance.now();
       if (this.isHumanReadable) this.scheduleNotice();
-      else if (!this.wasConnected) this.logTlsFailure(cause);
-      else if ("lasting" in cause && cause.lasting === true) this.report(this.reason);
+      else if (this.mayNeedIntervention(cause, performance.now() - this.outageSinceMs)) this.report(this.reason);
     }
   }
 
-  /** A command without a deadline keeps waiting if, for example, one endpoint is down and the others reject the certificate. */
-  private logTlsFailure({ message }: Error): void {
-    if (message.startsWith("TLS: ") && performance.now() - this.startedMs >= scriptNoticeDelayMs)
-      this.report(this.reason);
+  private mayNeedIntervention(cause: Error, outageMs: number): boolean {
+    if (outageMs >= longOutageMs) return true;
+    if (this.wasConnected) return "lasting" in cause && cause.lasting === true;
+    // A command without a deadline keeps waiting if, for example, one endpoint is down and the others reject the certificate.
+    return cause.message.startsWith("TLS: ") && performance.now() - this.startedMs >= scriptNoticeDelayMs;
   }
 
   private scheduleNotice(): void {

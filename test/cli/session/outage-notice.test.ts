@@ -43,3 +43,13 @@ it("logs each endpoint's permanent failure once per outage", async () => {
     "a: TLS: expired",
   ]);
 });
+
+it("logs any failure once its outage has lasted 30 s", async () => {
+  const connected: StatusEvent = { type: "connected", endpoint: "a" };
+  const [refused, logged] = [failed("a", "connection refused"), "a: connection refused"];
+  expect(await loggedErrors(refused, 29_000, refused)).toEqual([]);
+  expect(await loggedErrors(refused, 30_000, refused, refused)).toEqual([logged]);
+  expect(await loggedErrors(connected, 60_000, refused, 90_000, refused)).toEqual([logged]);
+  // Short outages do not add up.
+  expect(await loggedErrors(refused, 20_000, connected, 40_000, refused, 60_000, refused)).toEqual([]);
+});
