@@ -44,6 +44,8 @@ interface UpgradeFixture {
   readonly members: readonly [Member, Member, Member];
   readonly client: EtcdClient;
   readonly load: Load;
+  /** Suspends the load while a snapshot is sent, for a release that can tear its snapshot if a write commits during the copy. */
+  readonly hasIdleTransfers?: boolean;
 }
 
 const at = ({ endpoint }: Member) => ({ target: { endpoint } });
@@ -74,14 +76,18 @@ async function makeLeader({ client }: Pick<UpgradeFixture, "client">, member: Me
  * Stops a member, writes until the others have truncated the entries that it needs, and restarts it as `program`, so that it needs a
  * snapshot. The member is killed, except before a downgrade, which requires a clean shutdown.
  */
-async function restartFromSnapshot({ members, load }: UpgradeFixture, member: Member, program: Program): Promise<void> {
+async function restartFromSnapshot(fixture: UpgradeFixture, member: Member, program: Program): Promise<void> {
+  const { members, load, hasIdleTransfers = false } = fixture;
   const isOlder = member.program === litecd && program !== litecd;
   await member.end(isOlder ? "SIGTERM" : "SIGKILL");
   const others = members.filter((other) => other !== member);
   await writePastLogRetention(others, load);
   member.program = program;
-  await start(member);
-  await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
+  const transfer = async (): Promise<void> => {
+    await start(member);
+    await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
+  };
+  await (hasIdleTransfers ? load.suspendDuring(transfer) : transfer());
   // `writePastLogRetention` relies on finding the copy that a released sender retains.
   if (others.every((other) => other.program !== litecd)) expect(others.flatMap(snapshotCopies)).not.toEqual([]);
 }
@@ -299,6 +305,7 @@ describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record wh
       members: [cluster.member(1), cluster.member(2), cluster.member(3)],
       client,
       load,
+      hasIdleTransfers: true,
     };
     const noted: [Date, string][] = [];
     for (const program of [litecd, released, litecd]) {

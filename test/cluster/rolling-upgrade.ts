@@ -27,7 +27,7 @@ export class Load implements AsyncDisposable {
   private readonly seen: readonly string[][];
   private readonly client: EtcdClient;
   private readonly retry: NonNullable<CallOptions["retry"]>;
-  private readonly writing: Promise<void>;
+  private writing: Promise<void>;
   private running = true;
 
   /**
@@ -44,9 +44,16 @@ export class Load implements AsyncDisposable {
       void read(watch.events(), seen);
       return seen;
     });
-    this.writing = this.write();
-    // `more` and `end` report the failure.
-    this.writing.catch(() => undefined);
+    this.writing = this.startWriting();
+  }
+
+  /** Runs `work` while no write is in flight. */
+  async suspendDuring(work: () => Promise<void>): Promise<void> {
+    this.running = false;
+    await this.writing;
+    await work();
+    this.running = true;
+    this.writing = this.startWriting();
   }
 
   /** Resolves after `count` more writes. Rejects as soon as a write fails. */
@@ -82,6 +89,13 @@ export class Load implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.running = false;
     await this.client.close();
+  }
+
+  private startWriting(): Promise<void> {
+    const writing = this.write();
+    // `more` and `end` report the failure.
+    writing.catch(() => undefined);
+    return writing;
   }
 
   private async write(): Promise<void> {

@@ -39,7 +39,7 @@ async function describeStore(client: EtcdClient) {
 /** Converts a snapshot of the member, and starts etcd from it. */
 async function moveToEtcd(member: Member, ...saveFlags: string[]): Promise<Member> {
   const [saved, converted] = ["litecd.db", "etcd.db"].map((name) => join(member.directory, name)) as [string, string];
-  await run("snapshot", "save", saved, "--endpoints", member.endpoint, ...saveFlags);
+  await run("snapshot", "save", saved, "--endpoints", member.endpoint, "--command-timeout=60s", ...saveFlags);
   return await startEtcdFrom(saved, converted);
 }
 
@@ -133,7 +133,8 @@ describe("snapshot convert", () => {
       await using ours = createClient({ endpoints: member.endpoint });
       await putMany(ours, 300);
       await ours.put("leased", "", { ttl: 600 });
-      await ours.compact((await ours.delete({ prefix: "many/1" })).header.revision);
+      // ebcdee7 can tear its snapshot, and then crash, if a step of the compaction commits during the copy.
+      await ours.compact((await ours.delete({ prefix: "many/1" })).header.revision, { physical: true });
       await ours.raw.auth.userAdd({ name: "ann", password: "hers" });
       await ours.delete({ prefix: "many/2" });
       await using etcd = await moveToEtcd(member);
