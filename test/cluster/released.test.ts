@@ -44,8 +44,8 @@ interface UpgradeFixture {
   readonly members: readonly [Member, Member, Member];
   readonly client: EtcdClient;
   readonly load: Load;
-  /** Suspends the load while a snapshot is sent, for a release that can tear its snapshot if a write commits during the copy. */
-  readonly hasIdleTransfers?: boolean;
+  /** A release that can tear its snapshot if a write commits during the copy. The load is suspended while that release sends one. */
+  readonly tearsSnapshots?: Program;
 }
 
 const at = ({ endpoint }: Member) => ({ target: { endpoint } });
@@ -77,7 +77,7 @@ async function makeLeader({ client }: Pick<UpgradeFixture, "client">, member: Me
  * snapshot. The member is killed, except before a downgrade, which requires a clean shutdown.
  */
 async function restartFromSnapshot(fixture: UpgradeFixture, member: Member, program: Program): Promise<void> {
-  const { members, load, hasIdleTransfers = false } = fixture;
+  const { members, load, tearsSnapshots } = fixture;
   const isOlder = member.program === litecd && program !== litecd;
   await member.end(isOlder ? "SIGTERM" : "SIGKILL");
   const others = members.filter((other) => other !== member);
@@ -87,7 +87,7 @@ async function restartFromSnapshot(fixture: UpgradeFixture, member: Member, prog
     await start(member);
     await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
   };
-  await (hasIdleTransfers ? load.suspendDuring(transfer) : transfer());
+  await (others.some((other) => other.program === tearsSnapshots) ? load.suspendDuring(transfer) : transfer());
   // `writePastLogRetention` relies on finding the copy that a released sender retains.
   if (others.every((other) => other.program !== litecd)) expect(others.flatMap(snapshotCopies)).not.toEqual([]);
 }
@@ -305,7 +305,7 @@ describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record wh
       members: [cluster.member(1), cluster.member(2), cluster.member(3)],
       client,
       load,
-      hasIdleTransfers: true,
+      tearsSnapshots: released,
     };
     const noted: [Date, string][] = [];
     for (const program of [litecd, released, litecd]) {
