@@ -7,7 +7,7 @@ export const serverVersion = "3.7.0";
  * The member version: the version of the storage format and peer protocol, as x.y.0. Members use it to negotiate the cluster version, and
  * clients never see it. The first litecd releases have member version 3.7. CONTRIBUTING.md explains when to increase it.
  */
-export const memberVersion = "3.8.0";
+export const memberVersion = "3.9.0";
 
 /** Version of this package. A test checks that it matches package.json. */
 export const litecdVersion = "1.2.0-dev";
@@ -74,14 +74,13 @@ export function fullVersion({ major, minor }: MinorVersion): string {
 }
 
 /**
- * Checks whether a server of version `ours` can run in a cluster of version `clusterVersion`, both x.y.z. The cluster must have the same
- * minor version as the server, or the previous minor version.
+ * Whether a server of version `ours` can join a cluster of version `clusterVersion`, both x.y.z. The cluster must have the same minor
+ * version as the server, or the previous minor version.
  */
-export function versionCompatibility(ours: string, clusterVersion: string): "fits" | "tooOld" | "tooNew" {
+export function versionFits(ours: string, clusterVersion: string): boolean {
   const [own, cluster] = [parseMinor(ours), parseMinor(clusterVersion)];
-  if (own === undefined || cluster === undefined) return "fits";
-  if (compareMinors(own, cluster) < 0) return "tooOld";
-  return own.major === cluster.major && own.minor <= cluster.minor + 1 ? "fits" : "tooNew";
+  if (own === undefined || cluster === undefined) return true;
+  return own.major === cluster.major && [0, 1].includes(own.minor - cluster.minor);
 }
 
 /** Compares versions with any number of parts, treating missing parts as 0. Returns a negative number if `a` is older than `b`. */

@@ -344,7 +344,7 @@ function createClusterVersion({ config, logger, onFatal }: StartOptions, member:
     downgradeCheckMs: config.downgradeCheckIntervalMs,
     onVersion: (version) => {
       const refusal = versionRefusal(memberVersion, version);
-      if (refusal?.isBehind === true) onFatal(refusal);
+      if (refusal !== undefined) onFatal(refusal);
     },
   });
 }

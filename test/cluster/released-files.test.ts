@@ -11,19 +11,10 @@ import { beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { readStoredState, stateFilePath } from "../support/files/state-file.js";
 import { litecd, litectl, Member, type Program } from "../support/member.js";
-import { isNightly } from "../support/settings.js";
-import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
+import { buildReleasedVersion, hasReleasedCommits, wholeSecondsCommit } from "./released-version.js";
 import { polling, start } from "./rolling-upgrade.js";
 
 const flags = ["--unsafe-no-fsync", "--downgrade-check-time=200ms"];
-const releases = [
-  { name: "the current member version", commit: wholeSecondsCommit, storageVersion: "3.7" },
-  {
-    name: "an older member version",
-    commit: releasedCommits["peer transport on Node's HTTP/2"],
-    storageVersion: "3.6",
-  },
-];
 
 /** A single member, and the keys that it must have. */
 class Store implements AsyncDisposable {
@@ -80,81 +71,73 @@ function countStagedKeys(member: Member): unknown {
   }
 }
 
-describe.skipIf(!hasReleasedCommits).each(isNightly ? releases : releases.slice(0, 1))(
-  "A release with $name",
-  { timeout: 300_000 },
-  ({ commit, storageVersion }) => {
-    let released: Program;
+describe.skipIf(!hasReleasedCommits)("A release without a lagging index", { timeout: 300_000 }, () => {
+  let released: Program;
 
-    beforeAll(async () => {
-      released = await buildReleasedVersion(commit);
-    }, 300_000);
+  beforeAll(async () => {
+    released = await buildReleasedVersion(wholeSecondsCommit);
+  }, 300_000);
 
-    async function enableDowngrade({ maintenance }: EtcdClient): Promise<void> {
-      if (storageVersion === "3.7") return;
-      await vi.waitFor(async () => {
-        // The previous downgrade is still in progress if the released version was stopped before it could complete it.
-        if ((await maintenance.status()).downgradeTo === undefined) await maintenance.downgrade.enable(storageVersion);
-      }, polling);
-      await vi.waitFor(async () => expect((await maintenance.status()).storageVersion).toBe("3.6.0"), polling);
-    }
+  async function enableDowngrade({ maintenance }: EtcdClient): Promise<void> {
+    await vi.waitFor(async () => {
+      // The previous downgrade is still in progress if the released version was stopped before it could complete it.
+      if ((await maintenance.status()).downgradeTo === undefined) await maintenance.downgrade.enable("3.6");
+    }, polling);
+    await vi.waitFor(async () => expect((await maintenance.status()).storageVersion).toBe("3.6.0"), polling);
+  }
 
-    /** Runs the current version and kills it. The released version must then refuse to start. */
-    async function killAndExpectRefusal(store: Store): Promise<void> {
-      const { member } = store;
-      await store.run(litecd, enableDowngrade);
-      await member.end("SIGKILL");
-      expect(store.isLagging).toBe(true);
-      member.program = released;
-      member.launch();
-      // The release opens raft.db first, and refuses its small pages. It must also refuse the state file by itself.
-      expect(await member.gone()).toBe(70);
-      expect(member.log).toContain("page_size is not 4096");
-      const copy = join(await mkdtemp(join(member.directory, "copy-")), "state.db");
-      for (const suffix of ["", "-wal"]) await copyFile(stateFilePath(member) + suffix, copy + suffix);
-      const releasedCli = released.args.map((file) => join(dirname(file), "litectl.js"));
-      const hashing = promisify(execFile)(released.command, [...releasedCli, "utl", "hashkv", copy]);
-      await expect(hashing).rejects.toThrow("has schema version 1005");
-    }
+  /** Runs the current version and kills it. The released version must then refuse to start. */
+  async function killAndExpectRefusal(store: Store): Promise<void> {
+    const { member } = store;
+    await store.run(litecd, enableDowngrade);
+    await member.end("SIGKILL");
+    expect(store.isLagging).toBe(true);
+    member.program = released;
+    member.launch();
+    // The release opens raft.db first, and refuses its small pages. It must also refuse the state file by itself.
+    expect(await member.gone()).toBe(70);
+    expect(member.log).toContain("page_size is not 4096");
+    const copy = join(await mkdtemp(join(member.directory, "copy-")), "state.db");
+    for (const suffix of ["", "-wal"]) await copyFile(stateFilePath(member) + suffix, copy + suffix);
+    const releasedCli = released.args.map((file) => join(dirname(file), "litectl.js"));
+    const hashing = promisify(execFile)(released.command, [...releasedCli, "utl", "hashkv", copy]);
+    await expect(hashing).rejects.toThrow("has schema version 1005");
+  }
 
-    it("opens the files after a clean stop, and after a kill only once they are repaired", async () => {
-      await using store = new Store(await Member.create(released, flags));
-      await store.run(released);
-      await store.member.end("SIGKILL");
-      await store.run(litecd, enableDowngrade);
-      await store.stop();
-      await store.run(released);
-      await store.stop();
+  it("opens the files after a clean stop, and after a kill only once they are repaired", async () => {
+    await using store = new Store(await Member.create(released, flags));
+    await store.run(released);
+    await store.member.end("SIGKILL");
+    await store.run(litecd, enableDowngrade);
+    await store.stop();
+    await store.run(released);
+    await store.stop();
 
-      await killAndExpectRefusal(store);
-      const migrate = ["utl", "migrate", "--data-dir", store.member.dataDir, "--target-version", storageVersion];
-      await promisify(execFile)(litectl.command, [...litectl.args, ...migrate]);
-      await store.run(released);
-      await store.stop();
+    await killAndExpectRefusal(store);
+    const migrate = ["utl", "migrate", "--data-dir", store.member.dataDir, "--target-version", "3.6"];
+    await promisify(execFile)(litectl.command, [...litectl.args, ...migrate]);
+    await store.run(released);
+    await store.stop();
 
-      await killAndExpectRefusal(store);
-      await store.run(litecd);
-      await store.stop();
-      await store.run(released);
+    await killAndExpectRefusal(store);
+    await store.run(litecd, enableDowngrade);
+    await store.stop();
+    await store.run(released);
+  });
+
+  it("leaves keys in its staging table, which the current version takes over", async () => {
+    await using store = new Store(await Member.create(released, flags));
+    // The release stages new keys once the store has 64 MiB.
+    await store.run(released, async (client) => {
+      for (let n = 0; n < 70; n += 1) await client.put(`ballast/${n}`, "x".repeat(2 ** 20));
     });
-
-    it.runIf(commit === wholeSecondsCommit)(
-      "leaves keys in its staging table, which the current version takes over",
-      async () => {
-        await using store = new Store(await Member.create(released, flags));
-        // The release stages new keys once the store has 64 MiB.
-        await store.run(released, async (client) => {
-          for (let n = 0; n < 70; n += 1) await client.put(`ballast/${n}`, "x".repeat(2 ** 20));
-        });
-        await store.stop();
-        await store.run(released);
-        await store.stop();
-        expect(countStagedKeys(store.member)).toBeGreaterThan(0);
-        await store.run(litecd);
-        await store.stop();
-        expect(countStagedKeys(store.member)).toBe(0);
-        await store.run(released);
-      },
-    );
-  },
-);
+    await store.stop();
+    await store.run(released);
+    await store.stop();
+    expect(countStagedKeys(store.member)).toBeGreaterThan(0);
+    await store.run(litecd, enableDowngrade);
+    await store.stop();
+    expect(countStagedKeys(store.member)).toBe(0);
+    await store.run(released);
+  });
+});

@@ -9,20 +9,29 @@ import type { Program } from "../support/member.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
-/** The released commits, keyed by what distinguishes them. */
-export const releasedCommits = {
-  "peer transport on Node's HTTP/2": "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4",
-  "peer transport on litecd's HTTP/2": "084324b660567584406185db471c704d5be6ad1e",
-} as const;
+/** The last release with the previous member version. Rolling upgrades and downgrades are tested with it. */
+export const previousCommit = "7b3b04305edd41ef656d660b55f8f0b4bd2d2f4c";
 
-/** Has the current member version, so it mixes with current members without a downgrade. It records times in whole seconds. */
+/** The first release. It is two member versions behind. */
+export const oldestCommit = "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4";
+
+/** The first release with the previous member version. It records times in whole seconds. */
 export const wholeSecondsCommit = "ebcdee7d9a566986bc5b11286f299b89476effb3";
 
 /** The first release with continuous backup. */
 export const firstBackupCommit = "1548cd9e6b30dcaac75bbb51aafa5276594adae8";
 
+/** All released commits, oldest first. */
+export const releasedCommits = [
+  oldestCommit,
+  "084324b660567584406185db471c704d5be6ad1e",
+  wholeSecondsCommit,
+  firstBackupCommit,
+  previousCommit,
+];
+
 /** False in a shallow clone or a source archive. */
-export const hasReleasedCommits: boolean = Object.values(releasedCommits).every(
+export const hasReleasedCommits: boolean = releasedCommits.every(
   (commit) => spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).status === 0,
 );
 
@@ -50,7 +59,9 @@ async function buildInto(destination: string, commit: string): Promise<void> {
     await rm(archive);
     await symlink(join(root, "node_modules"), join(directory, "node_modules"));
     await stubChartLibrary(directory);
-    // Bundle without type checking, because the current compiler reports errors in the old source.
+    // Bundle without type checking, because the current compiler reports errors in the old source. There are no declarations then.
+    await mkdir(join(directory, "scripts/bundle"), { recursive: true });
+    await writeFile(join(directory, "scripts/bundle/declarations.mjs"), "export function copyDeclarations() {}");
     await run("node", ["scripts/bundle.mjs"], directory);
     // Another test file may have finished the same build first.
     await rename(directory, destination).catch((error: unknown) => {

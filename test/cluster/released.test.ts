@@ -6,16 +6,21 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { openStore } from "../../src/backup/store/open.js";
-import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
+import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import { openRestoredState } from "../../src/server/offline/index.js";
 import { TestCa } from "../support/certificates.js";
-import { timeBetweenWrites } from "../support/clients/time-between-writes.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 import { BackupFolder, caughtUp, write } from "./backup/backup-folder.js";
-import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
-import { Load, polling, replace, shortLog, snapshotCopies, start, writePastLogRetention } from "./rolling-upgrade.js";
+import {
+  buildReleasedVersion,
+  hasReleasedCommits,
+  oldestCommit,
+  previousCommit,
+  releasedCommits,
+} from "./released-version.js";
+import { Load, polling, replace, shortLog, start, writePastLogRetention } from "./rolling-upgrade.js";
 
 const area = "Members of a released version and the current version";
 const flags = ["--unsafe-no-fsync", ...shortLog];
@@ -44,8 +49,6 @@ interface UpgradeFixture {
   readonly members: readonly [Member, Member, Member];
   readonly client: EtcdClient;
   readonly load: Load;
-  /** A release that can tear its snapshot if a write commits during the copy. The load is suspended while that release sends one. */
-  readonly tearsSnapshots?: Program;
 }
 
 const at = ({ endpoint }: Member) => ({ target: { endpoint } });
@@ -76,20 +79,13 @@ async function makeLeader({ client }: Pick<UpgradeFixture, "client">, member: Me
  * Stops a member, writes until the others have truncated the entries that it needs, and restarts it as `program`, so that it needs a
  * snapshot. The member is killed, except before a downgrade, which requires a clean shutdown.
  */
-async function restartFromSnapshot(fixture: UpgradeFixture, member: Member, program: Program): Promise<void> {
-  const { members, load, tearsSnapshots } = fixture;
+async function restartFromSnapshot({ load }: UpgradeFixture, member: Member, program: Program): Promise<void> {
   const isOlder = member.program === litecd && program !== litecd;
   await member.end(isOlder ? "SIGTERM" : "SIGKILL");
-  const others = members.filter((other) => other !== member);
-  await writePastLogRetention(others, load);
+  await writePastLogRetention(load);
   member.program = program;
-  const transfer = async (): Promise<void> => {
-    await start(member);
-    await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
-  };
-  await (others.some((other) => other.program === tearsSnapshots) ? load.suspendDuring(transfer) : transfer());
-  // `writePastLogRetention` relies on finding the copy that a released sender retains.
-  if (others.every((other) => other.program !== litecd)) expect(others.flatMap(snapshotCopies)).not.toEqual([]);
+  await start(member);
+  await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
 }
 
 /**
@@ -116,20 +112,6 @@ async function expectOneCluster({ members, client, load }: UpgradeFixture): Prom
   expect(members.flatMap(({ log }) => log.split("\n").filter((line) => protocolErrorPattern.test(line)))).toEqual([]);
 }
 
-/** Returns whether revision timestamps are recorded, which requires a cluster without older members. */
-async function recordsTimestamps({ client, members: [first] }: UpgradeFixture): Promise<boolean> {
-  const { header } = await client.put("dated", "x", at(first));
-  const options = { ...at(first), retry: "none" } as const;
-  const timestamps = await client.moments("dated", [header.revision], options).catch((error: unknown) => {
-    // 2caef0a resets the stream right after refusing an unknown method, and Node 22.24 then drops the refusal.
-    const isRefusalLost =
-      process.version.startsWith("v22.") && first.program !== litecd && String(error).includes("reset with NO_ERROR");
-    if (!isEtcdError(error, "Unsupported") && !isRefusalLost) throw error;
-    return new Map<bigint, Moment>();
-  });
-  return timestamps.get(header.revision)?.time !== undefined;
-}
-
 /** Replaces the members one by one. Along the way, each version leads the other and sends it a snapshot. */
 async function replaceAll(fixture: UpgradeFixture, program: Program): Promise<void> {
   const [first, second, last] = fixture.members;
@@ -151,7 +133,7 @@ async function replaceAll(fixture: UpgradeFixture, program: Program): Promise<vo
 
 /** Waits until every member reports this storage version, which follows the cluster version, and this downgrade target. */
 async function waitForStorageVersion(
-  { members, client }: UpgradeFixture,
+  { members, client }: { readonly members: readonly Member[]; readonly client: EtcdClient },
   version: string,
   downgradeTo?: string,
 ): Promise<void> {
@@ -172,156 +154,137 @@ async function expectRefused(member: Member, program: Program, why: RegExp): Pro
   member.program = own;
 }
 
-/** A rolling upgrade and rollback takes a minute of CPU time, so only the nightly run has every version, and TLS. */
+/** A rolling upgrade and rollback takes a minute of CPU time, so only the nightly run has TLS. */
 const nightlyOrFirst = <T>(cases: T[]): T[] => (isNightly ? cases : cases.slice(0, 1));
 
-describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(releasedCommits)))(
-  `${area}: %s`,
-  (_name, commit) => {
-    let released: Program;
-    let certificateAuthority: TestCa;
+describe.skipIf(!hasReleasedCommits)(area, () => {
+  let released: Program;
+  let certificateAuthority: TestCa;
 
-    beforeAll(async () => {
-      certificateAuthority = await TestCa.create("cluster");
-      released = await buildReleasedVersion(commit);
-    }, 300_000);
+  beforeAll(async () => {
+    certificateAuthority = await TestCa.create("cluster");
+    released = await buildReleasedVersion(previousCommit);
+  }, 300_000);
 
-    afterAll(() => certificateAuthority.remove());
+  afterAll(() => certificateAuthority.remove());
 
-    it.each(
-      nightlyOrFirst<[string, () => ConnectionSetup | Promise<ConnectionSetup>]>([
-        ["in plaintext", (): ConnectionSetup => ({ scheme: "http", memberFlags: [] })],
-        ["over TLS", () => mutualTls(certificateAuthority)],
-      ]),
-    )("form one cluster %s through a rolling upgrade and rollback", { timeout: 600_000 }, async (_, createSetup) => {
-      const { scheme, memberFlags, tls } = await createSetup();
-      await using cluster = await Cluster.create({
-        program: released,
-        size: 3,
-        scheme,
-        flags: [...flags, ...memberFlags],
-      });
-      await Promise.all(cluster.members.map(start));
-      const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout, ...(tls && { tls }) };
-      await using client = createClient(options);
-      await using load = new Load(options, "idempotent");
-      const fixture: UpgradeFixture = {
-        members: [cluster.member(1), cluster.member(2), cluster.member(3)],
-        client,
-        load,
-      };
-      await expectOneCluster(fixture);
-      await waitForStorageVersion(fixture, "3.7.0");
-      expect(await recordsTimestamps(fixture)).toBe(false);
-      await replaceAll(fixture, litecd);
-      await waitForStorageVersion(fixture, "3.7.0");
-      expect(await recordsTimestamps(fixture)).toBe(true);
-
-      const [, second] = fixture.members;
-      await second.end("SIGTERM");
-      // The released version refuses either the file or the cluster version, whichever it checks first. Both messages name the fix.
-      await expectRefused(second, released, /litectl downgrade enable/);
-      await start(second);
-      expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
-      await waitForStorageVersion(fixture, "3.6.0", "3.6.0");
-      await replaceAll(fixture, released);
-      await waitForStorageVersion(fixture, "3.7.0");
-      await load.more(20);
-      await load.end();
+  it.each(
+    nightlyOrFirst<[string, () => ConnectionSetup | Promise<ConnectionSetup>]>([
+      ["in plaintext", (): ConnectionSetup => ({ scheme: "http", memberFlags: [] })],
+      ["over TLS", () => mutualTls(certificateAuthority)],
+    ]),
+  )("form one cluster %s through a rolling upgrade and rollback", { timeout: 600_000 }, async (_, createSetup) => {
+    const { scheme, memberFlags, tls } = await createSetup();
+    await using cluster = await Cluster.create({
+      program: released,
+      size: 3,
+      scheme,
+      flags: [...flags, ...memberFlags],
     });
-
-    it("bootstrap a mixed cluster, which refuses a new released member once it is upgraded", {
-      timeout: 300_000,
-    }, async () => {
-      await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
-      const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
-      await Promise.all([start(first), start(second)]);
-      last.program = released;
-      await start(last);
-      await using load = new Load({ endpoints: cluster.endpoints }, "idempotent");
-      const fixture: UpgradeFixture = { members: [first, second, last], client, load };
-      await expectOneCluster(fixture);
-      await waitForStorageVersion({ ...fixture, members: [first, second, second] }, "3.6.0");
-
-      await replace(last, litecd);
-      await waitForStorageVersion(fixture, "3.7.0");
-      const outdated = await cluster.prepare("m4");
-      // A cluster refuses new members until all its members have been connected for a few seconds.
-      await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
-      await expectRefused(outdated, released, /incompatible with current running cluster: its version is 3\.8\.0/);
-      await start(outdated);
-    });
-
-    it("stay in one cluster while the current member writes a continuous backup", { timeout: 300_000 }, async () => {
-      using folder = new BackupFolder();
-      await using cluster = await Cluster.create({ program: released, size: 2, flags });
-      const [current, old] = [cluster.member(1), cluster.member(2)];
-      current.program = litecd;
-      await Promise.all([current.start(folder.flags), start(old)]);
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
-      await makeLeader({ client }, current);
-      const { timeline } = await caughtUp(current);
-      const revision = await write(old, 10);
-      await caughtUp(current);
-      const store = await openStore(folder.url, { env: {} });
-      const request = { store, timeline, identities: [], signal: new AbortController().signal };
-      using restored = await openRestoredState({ ...request, target: { kind: "latest" } }, folder.root);
-      const { hash } = await client.maintenance.hashKv(at(old));
-      expect(restored.reader.hashKv(0)).toMatchObject({ revision, hash });
-      expect(restored.point.hashes).toBeGreaterThan(0);
-    });
-
-    it("form a cluster when a current member joins a released one", { timeout: 300_000 }, async () => {
-      await using cluster = await Cluster.start({ program: released, size: 1, flags });
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
-      const newcomer = await cluster.prepare("m2");
-      await client.cluster.add([newcomer.peerUrl]);
-      newcomer.program = litecd;
-      await start(newcomer);
-      await client.put("from", "here", at(newcomer));
-      const kv = await client.get("from", at(cluster.member(1)));
-      expect(kv).toMatchObject({ value: "here" });
-      const revision = kv?.modRevision ?? 0n;
-      expect(await client.moments("from", [revision], at(newcomer))).toEqual(new Map([[revision, {}]]));
-      expect(await client.maintenance.status(at(newcomer))).toMatchObject({
-        version: "3.7.0",
-        storageVersion: "3.6.0",
-      });
-    });
-  },
-);
-
-describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record whole seconds`, () => {
-  it("share logs and state files with members that record milliseconds", { timeout: 600_000 }, async () => {
-    const released = await buildReleasedVersion(wholeSecondsCommit);
-    const checking = [...flags, "--scrub-interval=1s", "--corrupt-check-time=1s"];
-    await using cluster = await Cluster.create({ program: released, size: 3, flags: checking });
     await Promise.all(cluster.members.map(start));
-    const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout };
+    const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout, ...(tls && { tls }) };
     await using client = createClient(options);
     await using load = new Load(options, "idempotent");
     const fixture: UpgradeFixture = {
       members: [cluster.member(1), cluster.member(2), cluster.member(3)],
       client,
       load,
-      tearsSnapshots: released,
     };
-    const noted: [Date, string][] = [];
-    for (const program of [litecd, released, litecd]) {
-      await replaceAll(fixture, program);
-      expect(await recordsTimestamps(fixture)).toBe(true);
-      if (program === released) continue;
-      const value = `before ${noted.length}`;
-      await client.put("deployed", value);
-      noted.push([await timeBetweenWrites(), value]);
-      await client.put("deployed", "after");
-    }
-    for (const member of fixture.members) {
-      for (const [time, value] of noted)
-        expect((await client.get("deployed", { ...at(member), at: time }))?.value).toBe(value);
-    }
-    expect(await client.maintenance.alarms()).toEqual([]);
+    await expectOneCluster(fixture);
+    await waitForStorageVersion(fixture, "3.7.0");
+    await replaceAll(fixture, litecd);
+    await waitForStorageVersion(fixture, "3.7.0");
+
+    const [, second] = fixture.members;
+    await second.end("SIGTERM");
+    // The released version refuses either the file or the cluster version, whichever it checks first. Both messages name the fix.
+    await expectRefused(second, released, /litectl downgrade enable/);
+    await start(second);
+    expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
+    await waitForStorageVersion(fixture, "3.6.0", "3.6.0");
+    await replaceAll(fixture, released);
+    await waitForStorageVersion(fixture, "3.7.0");
+    await load.more(20);
     await load.end();
   });
+
+  it("bootstrap a mixed cluster, which refuses a new released member once it is upgraded", {
+    timeout: 300_000,
+  }, async () => {
+    await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
+    const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+    await Promise.all([start(first), start(second)]);
+    last.program = released;
+    await start(last);
+    await using load = new Load({ endpoints: cluster.endpoints }, "idempotent");
+    const fixture: UpgradeFixture = { members: [first, second, last], client, load };
+    await expectOneCluster(fixture);
+    await waitForStorageVersion({ ...fixture, members: [first, second, second] }, "3.6.0");
+
+    await replace(last, litecd);
+    await waitForStorageVersion(fixture, "3.7.0");
+    const outdated = await cluster.prepare("m4");
+    // A cluster refuses new members until all its members have been connected for a few seconds.
+    await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
+    await expectRefused(
+      outdated,
+      released,
+      /incompatible with current running cluster: the cluster's member version is 3\.9\.0/,
+    );
+    await start(outdated);
+  });
+
+  it("stay in one cluster while the current member writes a continuous backup", { timeout: 300_000 }, async () => {
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.create({ program: released, size: 2, flags });
+    const [current, old] = [cluster.member(1), cluster.member(2)];
+    current.program = litecd;
+    await Promise.all([current.start(folder.flags), start(old)]);
+    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+    await makeLeader({ client }, current);
+    const { timeline } = await caughtUp(current);
+    const revision = await write(old, 10);
+    await caughtUp(current);
+    const store = await openStore(folder.url, { env: {} });
+    const request = { store, timeline, identities: [], signal: new AbortController().signal };
+    using restored = await openRestoredState({ ...request, target: { kind: "latest" } }, folder.root);
+    const { hash } = await client.maintenance.hashKv(at(old));
+    expect(restored.reader.hashKv(0)).toMatchObject({ revision, hash });
+    expect(restored.point.hashes).toBeGreaterThan(0);
+  });
+
+  it("form a cluster when a current member joins a released one", { timeout: 300_000 }, async () => {
+    await using cluster = await Cluster.start({ program: released, size: 1, flags });
+    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+    const newcomer = await cluster.prepare("m2");
+    await client.cluster.add([newcomer.peerUrl]);
+    newcomer.program = litecd;
+    await start(newcomer);
+    await client.put("from", "here", at(newcomer));
+    const kv = await client.get("from", at(cluster.member(1)));
+    expect(kv).toMatchObject({ value: "here" });
+    expect(await client.maintenance.status(at(newcomer))).toMatchObject({
+      version: "3.7.0",
+      storageVersion: "3.6.0",
+    });
+  });
+});
+
+describe.runIf(hasReleasedCommits)("A stopped cluster of a released version", () => {
+  it.each(isNightly ? releasedCommits : [oldestCommit])(
+    "starts directly with the current version: %s",
+    { timeout: 300_000 },
+    async (commit) => {
+      await using cluster = await Cluster.create({ program: await buildReleasedVersion(commit), size: 3, flags });
+      await Promise.all(cluster.members.map(start));
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+      await client.put("written", "before");
+      await Promise.all(cluster.members.map((member, place) => member.end(place === 0 ? "SIGKILL" : "SIGTERM")));
+      for (const member of cluster.members) member.program = litecd;
+      await Promise.all(cluster.members.map(start));
+      await waitForStorageVersion({ members: cluster.members, client }, "3.7.0");
+      for (const member of cluster.members) expect((await client.get("written", at(member)))?.value).toBe("before");
+    },
+  );
 });

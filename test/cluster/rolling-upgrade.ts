@@ -1,6 +1,4 @@
 /** Support for rolling-upgrade tests: a continuous write and watch load, and functions that replace members. */
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { expect, vi } from "vitest";
 import { type CallOptions, type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
@@ -27,7 +25,7 @@ export class Load implements AsyncDisposable {
   private readonly seen: readonly string[][];
   private readonly client: EtcdClient;
   private readonly retry: NonNullable<CallOptions["retry"]>;
-  private writing: Promise<void>;
+  private readonly writing: Promise<void>;
   private running = true;
 
   /**
@@ -44,15 +42,6 @@ export class Load implements AsyncDisposable {
       void read(watch.events(), seen);
       return seen;
     });
-    this.writing = this.startWriting();
-  }
-
-  /** Runs `work` while no write is in flight. */
-  async suspendDuring(work: () => Promise<void>): Promise<void> {
-    this.running = false;
-    await this.writing;
-    await work();
-    this.running = true;
     this.writing = this.startWriting();
   }
 
@@ -129,16 +118,6 @@ export async function replace(member: Member, program: Program): Promise<void> {
 }
 
 /** Writes to members that run with {@link shortLog} until a stopped member can only catch up from a snapshot. */
-export async function writePastLogRetention(members: readonly Member[], load: Load): Promise<void> {
-  // A released member retains its snapshot copy, and the log after it, for a minute after a transfer.
-  await vi.waitFor(() => expect(members.flatMap(snapshotCopies)).toEqual([]), {
-    ...polling,
-    timeout: 2 * polling.timeout,
-  });
+export async function writePastLogRetention(load: Load): Promise<void> {
   await load.burst(retainedEntriesMax + 100);
-}
-
-/** Returns the copies that a released member has made of its state in order to send snapshots. */
-export function snapshotCopies({ dataDir }: Member): readonly string[] {
-  return readdirSync(join(dataDir, "member")).filter((name) => name.startsWith("outgoing-"));
 }

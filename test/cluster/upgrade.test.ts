@@ -44,7 +44,7 @@ onLitecdCluster("A rolling upgrade", ({ program, flags }) => {
     await waitForVersions([first, second], ["3.6.0", "3.6.0", false]);
     // A newer leader brings an older member up to date.
     await last.end("SIGTERM");
-    await writePastLogRetention([first, second], load);
+    await writePastLogRetention(load);
     expect([first, second]).toContain(await leaderAmong([first, second]));
     await start(last);
     await vi.waitFor(() => expect(last.log).toContain("installed a snapshot"), polling);

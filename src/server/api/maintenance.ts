@@ -18,7 +18,7 @@ import {
   parseMinor,
   serverVersion,
   storageVersionFor,
-  versionCompatibility,
+  versionFits,
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
@@ -230,8 +230,7 @@ async function validateDowngrade(deps: GuardedDependencies, text: string, { sign
   const current = parseMinor(deps.replica.state.clusterVersion() ?? "");
   if (current === undefined) throw new WireError(status.ClusterVersionUnavailable);
   const isOneBelow = target === fullVersion({ major: current.major, minor: current.minor - 1 });
-  if (!isOneBelow || versionCompatibility(memberVersion, target) !== "fits")
-    throw new WireError(status.InvalidDowngradeTargetVersion);
+  if (!isOneBelow || !versionFits(memberVersion, target)) throw new WireError(status.InvalidDowngradeTargetVersion);
   if (deps.replica.state.downgradeTarget() !== undefined) throw new WireError(status.DowngradeInProcess);
   return target;
 }

@@ -3,7 +3,7 @@
  * starts read the ids from disk. Error messages start with etcd's text.
  */
 import { createHash } from "node:crypto";
-import { versionCompatibility } from "../../base/versions.js";
+import { versionFits } from "../../base/versions.js";
 import type { InitialMember, ServerConfig } from "./config.js";
 
 /** A view of a running cluster: its state as reported by one of its members. */
@@ -123,7 +123,7 @@ function memberListProblem(initial: readonly InitialMember[], members: readonly 
 }
 
 function versionProblem(clusterVersion: string, ours: string): string | undefined {
-  if (versionCompatibility(ours, clusterVersion) === "fits") return undefined;
+  if (versionFits(ours, clusterVersion)) return undefined;
   return `incompatible with current running cluster: the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
 }
 

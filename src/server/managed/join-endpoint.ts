@@ -3,7 +3,7 @@ import { connect, type Socket } from "node:net";
 import { WireError } from "../../../proto/status.js";
 import { deadline } from "../../base/async/cancellation.js";
 import { formatRemoteAddress } from "../../base/net/sockets.js";
-import { parseMinor, versionCompatibility } from "../../base/versions.js";
+import { parseMinor, versionFits } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { parseHostAndPort } from "../../serving/listen/urls.js";
@@ -131,7 +131,7 @@ export class JoinEndpoint {
 
   #checkVersion({ memberVersion }: JoinRequest): JoinResponse | undefined {
     const clusterVersion = this.#options.replica.state.clusterVersion() ?? "";
-    if (versionCompatibility(memberVersion, clusterVersion) === "fits") return undefined;
+    if (versionFits(memberVersion, clusterVersion)) return undefined;
     const reason = `the cluster's member version is ${clusterVersion}, but this litecd has ${memberVersion}; run the cluster's release`;
     return { kind: "refused", reason };
   }

@@ -9,14 +9,7 @@
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/async/abort.js";
 import { InvariantError } from "../../base/invariant.js";
-import {
-  compareMinors,
-  compareVersions,
-  fullVersion,
-  type MinorVersion,
-  parseMinor,
-  versionCompatibility,
-} from "../../base/versions.js";
+import { compareMinors, compareVersions, fullVersion, type MinorVersion, parseMinor } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";
@@ -193,38 +186,23 @@ export class ClusterVersion {
   }
 }
 
-/** This member's version is incompatible with the cluster version. The message includes the fix. */
+/** This member is older than its cluster. The message includes the fix. */
 export class VersionRefused extends Error {
   override readonly name = "VersionRefused";
   readonly reason = "version";
-  /** Whether the member is older than its cluster. */
-  readonly isBehind: boolean;
-
-  constructor(message: string, isBehind: boolean) {
-    super(message);
-    this.isBehind = isBehind;
-  }
 }
 
 /**
- * Returns an error if this member's version (`ours`) is incompatible with the cluster version, otherwise undefined. Uses etcd's error text
- * where possible.
+ * Returns an error, with etcd's text, if this member's version (`ours`) is below the cluster version, because the member may be unable to
+ * read the log. A newer member always starts, so that the data of every earlier release opens directly.
  */
 export function versionRefusal(ours: string, clusterVersion: string | undefined): VersionRefused | undefined {
-  const versions = `the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
-  switch (versionCompatibility(ours, clusterVersion ?? ours)) {
-    case "fits":
-      return undefined;
-    case "tooOld": {
-      const what = "invalid downgrade; server version is lower than determined cluster version";
-      return new VersionRefused(
-        `${what}: ${versions}; to downgrade, start the newer litecd again and run 'litectl downgrade enable'`,
-        true,
-      );
-    }
-    case "tooNew":
-      return new VersionRefused(`invalid upgrade; ${versions}: upgrade all members one minor version at a time`, false);
-  }
+  if (clusterVersion === undefined || compareVersions(ours, clusterVersion) >= 0) return undefined;
+  return new VersionRefused(
+    "invalid downgrade; server version is lower than determined cluster version: " +
+      `the cluster's member version is ${clusterVersion}, but this litecd has ${ours}; ` +
+      "to downgrade, start the newer litecd again and run 'litectl downgrade enable'",
+  );
 }
 
 /**

@@ -132,7 +132,8 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     opened.firstPeers ??= await findFirstPeers(bootstrapOptions(options), opened.durable.initial.identity.memberId);
     assertFilesAgree(opened.durable);
     warnIfRemoved(options, opened.durable);
-    assertVersion(opened.durable);
+    const tooOld = versionRefusal(memberVersion, opened.durable.state.reader.clusterVersion());
+    if (tooOld !== undefined) throw tooOld;
     warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
     const origin = await updateOrigin(options, opened);
     assertNoLostEntries(memberPlace(options, opened));
@@ -159,15 +160,6 @@ function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): 
   logger.warn("this member was removed from the cluster, and will stop once another member confirms the removal", {
     "local-member-id": memberId,
   });
-}
-
-/**
- * Throws if this member's version is incompatible with the cluster version. In a single-member cluster, any newer version may start, since
- * there are no peers. An older version must never start, since it may not be able to read the log.
- */
-function assertVersion({ state: { reader } }: Durable): void {
-  const refusal = versionRefusal(memberVersion, reader.clusterVersion());
-  if (refusal !== undefined && (refusal.isBehind || reader.members().length > 1)) throw refusal;
 }
 
 /**

@@ -50,8 +50,8 @@ function downgradeUnderLock(release: string, dir: string, check: (stateFile: str
   }
 }
 
-/** The `memberVersion` of the earliest litecd releases. Files can be downgraded to this version or any later version. */
-const firstRelease = "3.7.0";
+/** The previous `memberVersion`, which is the oldest that a cluster can be downgraded to. */
+const oldestTarget = "3.8.0";
 
 /**
  * Downgrades a data directory for `litectl utl migrate`, and returns the resulting storage version as x.y.z. `release` is the target
@@ -64,9 +64,9 @@ export function migrateDirectory(dataDir: string, release: string): string {
   const dir = memberDirectory(dataDir);
   const target = versionFromClient(release);
   const exists =
-    target !== undefined && compareVersions(firstRelease, target) <= 0 && compareVersions(target, memberVersion) <= 0;
+    target !== undefined && compareVersions(oldestTarget, target) <= 0 && compareVersions(target, memberVersion) <= 0;
   if (!exists) {
-    const known = `storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
+    const known = `storage versions ${versionForClients(oldestTarget)} to ${serverVersion}`;
     throw new OfflineRefused("unsupported", `cannot migrate to ${release}: litecd's SQLite store supports ${known}`);
   }
   // The files of a killed member need converting even for the current version, because its earlier releases cannot read a lagging index.

@@ -5,13 +5,7 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { BackupFolder, caughtUp } from "../../cluster/backup/backup-folder.js";
-import {
-  buildReleasedVersion,
-  firstBackupCommit,
-  hasReleasedCommits,
-  releasedCommits,
-  wholeSecondsCommit,
-} from "../../cluster/released-version.js";
+import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "../../cluster/released-version.js";
 import { etcdIn, Member, residentLitecd } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
@@ -124,7 +118,7 @@ describe("snapshot convert", () => {
     expect(await describeStore(theirs)).toEqual(await describeStore(ours));
   });
 
-  it.skipIf(!hasReleasedCommits).each([...Object.values(releasedCommits), wholeSecondsCommit, firstBackupCommit])(
+  it.skipIf(!hasReleasedCommits).each(releasedCommits)(
     "reads a snapshot of the release %s",
     { timeout: 300_000 },
     async (commit) => {

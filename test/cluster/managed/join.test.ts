@@ -6,6 +6,7 @@ import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { createServer } from "node:tls";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
+import { memberVersion } from "../../../src/base/versions.js";
 import { readCaFile } from "../../../src/certificates/ca-file.js";
 import { createCa, createClientPair, validFor } from "../../../src/certificates/issue.js";
 import type { EtcdClient } from "../../../src/client/index.js";
@@ -25,7 +26,7 @@ const idOf = async (root: EtcdClient, member: ManagedMember) =>
 
 /** Sends one request for a newcomer that does not listen anywhere. */
 function ask(address: string, { id: tokenId, secret, caDigest }: JoinToken, changes: object = {}) {
-  const newcomer = { memberId: "abc", name: "n", peerUrl: "https://127.0.0.1:1", memberVersion: "3.8.0" };
+  const newcomer = { memberId: "abc", name: "n", peerUrl: "https://127.0.0.1:1", memberVersion };
   const request = { tokenId, secret, ...newcomer, nonce: "0".repeat(32), ...changes };
   return requestJoin(`https://${address}`, { request, caDigest, signal: new AbortController().signal });
 }

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import type { Answer, ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
+import { memberVersion } from "../../../src/base/versions.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
@@ -25,8 +26,8 @@ function view(...members: readonly Member[]): Answer {
   const value = {
     clusterId: 77n,
     members: [...members],
-    clusterVersion: "3.7.0",
-    serverVersion: "3.7.0",
+    clusterVersion: memberVersion,
+    serverVersion: memberVersion,
     removed: [],
     connected: [],
   };

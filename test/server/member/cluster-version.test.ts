@@ -191,8 +191,7 @@ it.each([
   ["3.8.0", "3.7.0", undefined],
   ["3.7.0", undefined, undefined],
   ["3.6.9", "3.7.0", /^invalid downgrade; server version is lower than determined cluster version: .*3\.7\.0.*3\.6\.9/],
-  ["3.9.0", "3.7.0", /^invalid upgrade; .*one minor version at a time/],
-  ["4.0.0", "3.7.0", /^invalid upgrade/],
+  ["3.9.0", "3.7.0", undefined],
 ])("checks whether a server at version %s may run in a cluster at version %s", (ours, clusterVersion, refusal) => {
   const message = versionRefusal(ours, clusterVersion)?.message;
   if (refusal === undefined) expect(message).toBeUndefined();
