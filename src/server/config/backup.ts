@@ -27,12 +27,6 @@ export function backupConfig(values: FlagValues, settings: Settings): Pick<Serve
     if (stray !== undefined) throw new ConfigError(`--${stray} requires --backup-url`, 2);
     return {};
   }
-  // An unset shell variable must not turn encryption off. The sample config file lists the empty default.
-  if (settings.source !== "file" && settings.isSet("backup-recipient") && values["backup-recipient"].length === 0)
-    throw new ConfigError(
-      "--backup-recipient is empty: pass an age public key, or omit the flag to back up without encryption",
-      2,
-    );
   return {
     backup: {
       url: values["backup-url"],

@@ -1,28 +1,30 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
 
-import type { Scalar } from "yaml";
+import type { Document, Scalar } from "yaml";
 import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { closestMatch } from "../../base/text/did-you-mean.js";
 import type { ConfigWarning } from "./config.js";
 import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";
+import type { WrittenSetting } from "./ignored-settings.js";
 import { ConfigError, findTarget, type Settings, type Target, withErrorPrefix } from "./settings.js";
 
 type Mapping = Readonly<Record<string, unknown>>;
 
-/**
- * Applies the file's settings and returns warnings. As in etcd, unknown keys are ignored, and the last of duplicate keys wins. Throws
- * ConfigError.
- */
-export function readConfigFile(content: string, settings: Settings): readonly ConfigWarning[] {
-  if (content.trim() === "")
-    return [{ message: "the config file is empty: using the defaults for all settings", fields: {} }];
-  const { root, repeated } = parseDocument(content);
-  return [
-    ...repeated.map((problem) => ({ message: "duplicate key in the config file", fields: { problem } })),
-    ...readMapping(root, "", settings),
-  ];
+interface FileContent {
+  readonly warnings: readonly ConfigWarning[];
+  /** All keys, including the unknown and the duplicate ones. */
+  readonly written: readonly WrittenSetting[];
+}
+
+/** Applies the file's settings. As in etcd, unknown keys are ignored, and the last of duplicate keys wins. Throws ConfigError. */
+export function readConfigFile(content: string, settings: Settings): FileContent {
+  const empty = { message: "the config file is empty: using the defaults for all settings", fields: {} };
+  if (content.trim() === "") return { warnings: [empty], written: [] };
+  const { root, repeated, written } = parseDocument(content);
+  const duplicates = repeated.map((problem) => ({ message: "duplicate key in the config file", fields: { problem } }));
+  return { warnings: [...duplicates, ...readMapping(root, "", settings)], written };
 }
 
 /** Applies the keys of one section and returns warnings. `prefix` is the section's path with a trailing dot, or empty at the top level. */
@@ -83,6 +85,7 @@ interface Parsed {
   readonly root: Mapping;
   /** One error message for each duplicate key. */
   readonly repeated: readonly string[];
+  readonly written: readonly WrittenSetting[];
 }
 
 /**
@@ -107,11 +110,35 @@ function parseDocument(content: string): Parsed {
     if (problem !== undefined) throw problem;
     yaml.visit(document, { Scalar: preserveSourceText });
     const root = mapping(document.toJS() ?? {}, "the config file");
-    return { root, repeated: repeated.map(({ message }) => firstLine(message)) };
+    return {
+      root,
+      repeated: repeated.map(({ message }) => firstLine(message)),
+      written: listKeys(document, document.contents, []),
+    };
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     throw new ConfigError(`failed to read the config file: ${firstLine(errorMessage(error))}`);
   }
+}
+
+/** Reads the syntax tree, because only that has the duplicate keys. A merge (`<<`) is skipped: its keys are meant to be overridden. */
+function listKeys(document: Document, node: unknown, path: readonly string[]): readonly WrittenSetting[] {
+  const { isMap, isNode } = requirePackage("yaml") as typeof import("yaml");
+  if (isMap(node))
+    return node.items.flatMap(({ key, value }) =>
+      /^(Symbol\()?<</.test(String(key)) ? [] : listKeys(document, value, [...path, String(key)]),
+    );
+  const fileValue: unknown = isNode(node) ? node.toJS(document) : undefined;
+  const words = [fileValue ?? ""].flat().map((word) => (typeof word === "string" ? word : formatAsWritten(word)));
+  return [{ label: `${path.join(".")} in the config file`, name: toFlagName(path), text: words.join(), fileValue }];
+}
+
+/** Returns the flag name for a path, which may be misspelled. A key in a TLS section may also have its flag's full name. */
+function toFlagName(path: readonly string[]): string {
+  const words = path.map((key) => key.toLowerCase().replaceAll("_", "-"));
+  const section = words.length > 1 ? closestMatch(words[0] ?? "", [clientSecurity, peerSecurity]) : undefined;
+  const name = sectioned.get(words.join(".")) ?? words.slice(section === undefined ? 0 : 1).join("-");
+  return section === peerSecurity ? name.replace(/^(peer-)?/, "peer-") : name;
 }
 
 /** Preserves the source text of a number or boolean. A value is wrapped in `Unquoted`, and a mapping key becomes its source text. */

@@ -62,6 +62,7 @@ export const chapters: readonly Chapter[] = [
     title: "Environment",
     text:
       "Every flag has an environment variable, such as ETCD_DATA_DIR for --data-dir. " +
+      "The server does not start if ignoring a misspelled or overridden setting would weaken backup, TLS or authentication. " +
       "Setting both a flag and its variable is an error. With a config file, all other flags and variables are ignored, " +
       "except those of init and join, which a config file cannot set.",
     terms: [

@@ -11,6 +11,7 @@ import { gatesWithoutEffect } from "./feature-gates.js";
 import type { ServerFlag } from "./flag-types.js";
 import { flags, obsoleteFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
+import { assertProtected, ignoredDataDirs, type WrittenSetting } from "./ignored-settings.js";
 import { managedFlags } from "./managed-flags.js";
 import { ConfigError, findTarget, isSwitch, Settings, type Target, withErrorPrefix } from "./settings.js";
 
@@ -62,7 +63,8 @@ export type ParsedConfig =
 
 /**
  * Parses flags, environment variables and the config file. Setting both a flag and its variable is an error. With a config file, all other
- * flags and variables are ignored. An error has exit code 2 if the command line is invalid, and 1 otherwise.
+ * flags and variables are ignored. Ignoring a setting is an error if that weakens backup, TLS or authentication. An error has exit code 2
+ * in that case or if the command line is invalid, and 1 otherwise.
  */
 export function parseConfig(sources: ConfigSources): ParsedConfig {
   const { defaultHost = () => undefined } = sources;
@@ -93,8 +95,12 @@ export function parseConfigWith(
   { argv, env, readFile, isAtTerminal, memoryLimitBytes = 0 }: ConfigSources,
   buildServer: Build,
 ): ParsedConfig {
-  const build = (from: Settings): ServerConfig => {
-    const config = withinMemory(buildServer(from), from, memoryLimitBytes);
+  const build: CheckedBuild = (from, inFile = []) => {
+    const built = withinMemory(buildServer(from), from, memoryLimitBytes);
+    const written = [...writtenArguments(settings, from !== settings), ...writtenVariables(env), ...inFile];
+    assertProtected(written, from.values());
+    const dirs = ignoredDataDirs(written, built.dataDir);
+    const config = dirs.length === 0 ? built : { ...built, ignoredDataDirs: dirs };
     const useConsoleFormat = isAtTerminal === true && !from.isSet("log-format");
     return useConsoleFormat ? { ...config, log: { ...config.log, format: "console" } } : config;
   };
@@ -123,7 +129,33 @@ function withinMemory(config: ServerConfig, settings: Settings, memoryLimitBytes
 /** @internal */
 type Build = (settings: Settings) => ServerConfig;
 
-function fromFlags(env: Environment, settings: Settings, build: Build): ParsedConfig {
+type CheckedBuild = (settings: Settings, inFile?: readonly WrittenSetting[]) => ServerConfig;
+
+/** A later flag may override an earlier one on purpose. The exception is the recipient, because `age` takes that flag repeatedly. */
+function writtenArguments(settings: Settings, hasFile: boolean): readonly WrittenSetting[] {
+  return settings
+    .commandArguments()
+    .filter(({ name }) => hasFile || name === "backup-recipient")
+    .map(({ name, value }) => ({ label: `--${name}`, name, text: value }));
+}
+
+/** Includes the variables with a mistaken prefix. */
+function writtenVariables(env: Environment): readonly WrittenSetting[] {
+  return Object.entries(env).flatMap(([label, text = ""]) => {
+    const [, name] = /^(?:etcd|litecd)_(.+)/.exec(label.toLowerCase()) ?? [];
+    return name === undefined || isServiceLink(label, text) ? [] : [{ label, name: name.replaceAll("_", "-"), text }];
+  });
+}
+
+/** Whether Kubernetes has injected the variable for a Service, such as one named etcd-backup. */
+export function isServiceLink(variable: string, text: string): boolean {
+  return (
+    /_SERVICE_(HOST$|PORT)|_PORT_\d+_(TCP|UDP|SCTP)/.test(variable) ||
+    /_PORT=(tcp|udp|sctp):/.test(`${variable}=${text}`)
+  );
+}
+
+function fromFlags(env: Environment, settings: Settings, build: CheckedBuild): ParsedConfig {
   const unknown = readEnvironment(env, settings);
   const config = build(settings);
   const dev = devConfig(settings);
@@ -132,10 +164,10 @@ function fromFlags(env: Environment, settings: Settings, build: Build): ParsedCo
 }
 
 /** `ignored` holds the flags and variables that are set but ignored because of the file. */
-function fromFile(path: string, content: string, ignored: readonly string[], build: Build): ParsedConfig {
+function fromFile(path: string, content: string, ignored: readonly string[], build: CheckedBuild): ParsedConfig {
   const settings = new Settings("file");
-  const found = readConfigFile(content, settings);
-  const config = build(settings);
+  const { warnings: found, written } = readConfigFile(content, settings);
+  const config = build(settings, written);
   const ignoredWarning = {
     message: "using a config file: other flags and environment variables are ignored",
     fields: { path, ignored: ignored.join(", ") },

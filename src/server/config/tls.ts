@@ -1,4 +1,4 @@
-/** Builds and validates the TLS config, and warns about insecure or unused TLS settings. */
+/** Builds and validates the TLS config, refuses TLS settings that would have no effect, and warns about insecure ones. */
 
 import { isSecureUrl } from "../../serving/listen/urls.js";
 import type { NameRule, TlsConfig, TlsProtocol } from "../../serving/tls/config.js";
@@ -75,12 +75,33 @@ function checkListenFlags(
   }
 }
 
-/** Returns warnings about likely mistakes: unused certificate files, and ports that are less protected than they seem. */
-export function tlsWarnings(config: ServerConfig): readonly ConfigWarning[] {
-  const clientUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
+function sides(config: ServerConfig): readonly (readonly [TlsConfig, urls: readonly string[]])[] {
   return [
-    ...warningsForSide(config.clientTls, clientUrls),
-    ...warningsForSide(config.peerTls, config.listenPeerUrls),
+    [config.clientTls, [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls]],
+    [config.peerTls, config.listenPeerUrls],
+  ];
+}
+
+/** Throws ConfigError if a port would admit the connections that its TLS settings are meant to keep out. */
+export function assertTlsEnforced(config: ServerConfig): void {
+  for (const [{ side, identity, requireCertificate, trustedCaFile, nameRule, crlFile }, urls] of sides(config)) {
+    const setCa = `set ${side === "peer" ? "--peer-trusted-ca-file" : "--trusted-ca-file"}`;
+    const isFiltered = nameRule.kind !== "any" || crlFile !== undefined;
+    if (!urls.some(isSecureUrl) && (identity !== undefined || requireCertificate || isFiltered)) {
+      const advice = `use https in --listen-${side}-urls, or remove these settings`;
+      throw new ConfigError(`TLS is configured for ${side}s, but would not be used: ${advice}`, 2);
+    }
+    if (isFiltered && !requireCertificate)
+      throw new ConfigError(`allowed names and CRLs have no effect unless ${side}s need a certificate: ${setCa}`, 2);
+    if (requireCertificate && trustedCaFile === undefined && nameRule.kind === "any")
+      throw new ConfigError(`${side}s need a certificate, but one from any public CA would be accepted: ${setCa}`, 2);
+  }
+}
+
+/** Returns warnings about ports that are less protected than they seem. */
+export function tlsWarnings(config: ServerConfig): readonly ConfigWarning[] {
+  return [
+    ...sides(config).flatMap(([tls, urls]) => warningsForSide(tls, urls)),
     ...(sharesCa(config) ? [sharedCaWarning] : []),
   ];
 }
@@ -89,15 +110,9 @@ function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly Conf
   const fields = { side: tls.side };
   const isUsed = urls.some(isSecureUrl);
   const messages: (readonly [boolean, string])[] = [
-    [tls.identity !== undefined && !isUsed, "TLS is configured but unused: no listen URL uses https"],
     [
       tls.requireCertificate && urls.some((url) => !isSecureUrl(url)),
       "client certificates are required, but cannot be enforced on listen URLs without https",
-    ],
-    [
-      !tls.requireCertificate && isUsed && (tls.nameRule.kind !== "any" || tls.crlFile !== undefined),
-      "every connection is accepted: allowed certificate names and revocation lists have no effect " +
-        "unless client certificates are required",
     ],
     [
       tls.requireCertificate && isUsed && tls.trustedCaFile === undefined,

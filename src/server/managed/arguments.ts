@@ -3,7 +3,7 @@ import { closestMatch } from "../../base/text/did-you-mean.js";
 import { type FlagTable, withDefaults } from "../../serving/flags.js";
 import { flags } from "../config/flags.js";
 import { commonFlags, initFlags, joinFlags, type ManagedValues, managedFlags } from "../config/managed-flags.js";
-import { type ConfigSources, toVariableName } from "../config/parse.js";
+import { type ConfigSources, isServiceLink, toVariableName } from "../config/parse.js";
 import { ConfigError, findTarget, isSwitch, withErrorPrefix } from "../config/settings.js";
 import { containsToken, tokenVariable } from "./join-token.js";
 
@@ -72,7 +72,7 @@ function readVariables(own: FlagTable, env: ConfigSources["env"], given: Map<str
   for (const [name, flag] of Object.entries(own)) {
     const variable = toVariableName(name);
     const text = env[variable] ?? "";
-    if (text === "") continue;
+    if (text === "" || isServiceLink(variable, text)) continue;
     if (given.has(name))
       throw new ConfigError(`${variable} and --${name} are both set; the flag shadows the variable, so unset one`);
     given.set(

@@ -5,10 +5,11 @@ import { isSystemError } from "../../base/go/system-errors.js";
 import { accessLogError } from "../clients/access-log.js";
 import { assertBackupUsable } from "../config/backup.js";
 import type { ServerConfig } from "../config/config.js";
+import { ConfigError } from "../config/settings.js";
 import { assertDataLocationUsable } from "../offline/data-directory-check.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
 import { describeSystemError, nearestExisting } from "../sqlite/system-errors.js";
-import { BootstrapRefused } from "./bootstrap.js";
+import { BootstrapRefused, hasData } from "./bootstrap.js";
 import { memberDirectory } from "./member.js";
 
 interface FlagDirectory {
@@ -36,10 +37,22 @@ export function assertUsable(config: ServerConfig): void {
   checkDirectory({ flag: "--data-dir", directory: dataDir }, () => {
     assertDataLocationUsable(config);
     assertWritable(memberDirectory(config));
+    assertNoIgnoredData(config);
   });
   if (walDir !== undefined) checkDirectory({ flag: "--wal-dir", directory: walDir }, () => assertWritable(walDir));
   assertBackupUsable(config, followLinks);
   if (config.accessLog !== undefined) assertAppendable(config.accessLog.path);
+}
+
+/** Otherwise, moving the settings into a config file that lacks `data-dir` would start an empty store beside the data. */
+function assertNoIgnoredData(config: ServerConfig): void {
+  const used = config.ignoredDataDirs?.find((dataDir) => hasData(memberDirectory({ ...config, dataDir })));
+  if (used === undefined || hasData(memberDirectory(config))) return;
+  throw new ConfigError(
+    `refusing to create an empty store in ${config.dataDir}: ${used} holds a member's data, but the setting that selects it is ` +
+      "misspelled or overridden by the config file. Set data-dir to that directory, in the config file if there is one; or remove that setting",
+    2,
+  );
 }
 
 /** Does not open the file, because closing a pipe again would end its reader. */

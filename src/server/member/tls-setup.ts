@@ -6,6 +6,7 @@ import { isSecureUrl } from "../../serving/listen/urls.js";
 import type { Admission } from "../../serving/tls/acceptor.js";
 import { defaultDialer, openTlsFor } from "../../serving/tls/setup.js";
 import type { ServerConfig } from "../config/config.js";
+import { assertTlsEnforced } from "../config/tls.js";
 import type { PeerTls } from "../peer/types.js";
 import type { ClientIssuer } from "./client-certificates.js";
 
@@ -19,8 +20,9 @@ export interface Security {
   readonly accessOf?: ((socket: Socket) => ClientAccess | undefined) | undefined;
 }
 
-/** Loads the client and peer TLS settings. Rejects with TlsRefused. */
+/** Loads the client and peer TLS settings. Rejects with TlsRefused or ConfigError. */
 export async function openSecurity(config: ServerConfig, logger: Logger): Promise<Security> {
+  assertTlsEnforced(config);
   return { clients: await openClientTls(config, logger.in("tls")), peers: await openPeerTls(config, logger.in("tls")) };
 }
 

@@ -107,8 +107,8 @@ describe("a misspelled key", () => {
     ["listen_client_urls: http://127.0.0.1:1", "listen_client_urls listen-client-urls"],
     ["initial_advertise_peer_urls: http://127.0.0.1:1", "initial_advertise_peer_urls initial-advertise-peer-urls"],
     ["dataDir: d", "dataDir data-dir"],
-    ["client-transport-securty: {auto-tls: true}", "client-transport-securty client-transport-security"],
-    ["peer-transport-security: {cert-fil: c}", "peer-transport-security.cert-fil peer-transport-security.cert-file"],
+    ["client-transport-securty: {auto-tls: false}", "client-transport-securty client-transport-security"],
+    ["peer-transport-security: {cert-fil: ''}", "peer-transport-security.cert-fil peer-transport-security.cert-file"],
     ["something-else: 1", "something-else"],
   ])("causes only a warning, which suggests the closest key: %s", (content, names) => {
     expect(warningsOf(line, file(content))).toEqual([`unrecognized key in the config file: ${names}`]);

@@ -1,6 +1,8 @@
 /** TLS flags: the resulting config, conflicting flags, and warnings about likely mistakes. */
 import { describe, expect, it } from "vitest";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
+import { openSecurity } from "../../../src/server/member/tls-setup.js";
 import { configOf, errorOf, warningsOf } from "./parse.js";
 
 const files = "--cert-file c.crt --key-file c.key";
@@ -96,21 +98,29 @@ describe("TLS", () => {
     expect(errorOf(line)).toBe(`1 ${message}`);
   });
 
+  it.each([
+    [files, "TLS is configured for clients, but would not be used"],
+    ["--client-cert-auth --trusted-ca-file ca", "TLS is configured for clients, but would not be used"],
+    ["--peer-auto-tls", "TLS is configured for peers, but would not be used"],
+    [`${files} ${https} --client-crl-file crl`, "have no effect unless clients need a certificate"],
+    [`${peerFiles} ${peerHttps} --peer-cert-allowed-cn a`, "have no effect unless peers need a certificate"],
+    [
+      `${files} ${https} --client-cert-auth --trusted-ca-file=`,
+      "any public CA would be accepted: set --trusted-ca-file",
+    ],
+  ])("refuses %s, which would not keep anyone out", async (line, message) => {
+    await expect(openSecurity(configOf(line), silentLogger)).rejects.toThrow(message);
+  });
+
   const mixed =
     "--listen-client-urls https://127.0.0.1:1,http://127.0.0.1:3 --advertise-client-urls https://127.0.0.1:1";
   it.each([
-    [files, "TLS is configured but unused: no listen URL uses https: client"],
     [
       `${files} ${mixed} --client-cert-auth --trusted-ca-file ca`,
       "client certificates are required, but cannot be enforced on listen URLs without https: client",
     ],
     [
-      `${files} ${https} --client-crl-file crl`,
-      "every connection is accepted: allowed certificate names and revocation lists have no effect " +
-        "unless client certificates are required: client",
-    ],
-    [
-      `${peerFiles} ${peerHttps} --peer-client-cert-auth`,
+      `${peerFiles} ${peerHttps} --peer-client-cert-auth --peer-cert-allowed-hostname a`,
       "client certificates are required, but no CA file is set: certificates from any public CA are accepted: peer",
     ],
     [
