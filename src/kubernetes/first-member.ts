@@ -4,9 +4,6 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Pass, Waiting } from "./release.js";
 
-/** Clients of the earlier cluster have seen revisions that a snapshot lacks. `backup restore` raises the revision by as much. */
-const snapshotRevisionBump = 1_000_000_000;
-
 export async function createFirstMember(pass: Pass, dataDir: string): Promise<void> {
   const { url, at, timeline, snapshot } = pass.release.restore;
   const [keysDir, restored] = [join(pass.runDir, "restore"), join(dataDir, "restored.db")];
@@ -18,7 +15,6 @@ export async function createFirstMember(pass: Pass, dataDir: string): Promise<vo
     }
     const flags = toFlags({
       snapshot: url === "" ? snapshot : restored,
-      "bump-revision": snapshot === "" ? "" : `${snapshotRevisionBump}`,
       "ca-keys": keys["ca.json"],
     });
     await run(pass, dataDir, ["litecd", "init", "--no-serve", ...flags]);

@@ -9,9 +9,6 @@ import { joinLines, pointData, type Report, timeData } from "./backup-report.js"
 import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
 import { findTimelines, readLastRevision } from "./backup-timelines.js";
 
-/** Exceeds the writes that a lost cluster can have made after its last upload, even during a long outage of the store. */
-const revisionMargin = 1_000_000_000n;
-
 /** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the amount is derived from the backup. */
 export async function restoreBackup(
   source: BackupSource,
@@ -20,13 +17,13 @@ export async function restoreBackup(
 ): Promise<Report> {
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
-    const bump = ({ revision }: ReachedPoint): bigint =>
-      bumpRevision ?? roundRevisionAbove(Math.max(known, revision)) - BigInt(revision);
-    return await withBackupProgress((tools, controls) =>
-      typeof destination === "string"
+    return await withBackupProgress((tools, controls) => {
+      const bump = ({ revision }: ReachedPoint): bigint =>
+        bumpRevision ?? tools.roundRevisionAbove(Math.max(known, revision)) - BigInt(revision);
+      return typeof destination === "string"
         ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
-        : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination),
-    );
+        : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination);
+    });
   });
   await printWarnings(restored.point);
   return toReport(restored, destination);
@@ -36,10 +33,6 @@ export async function restoreBackup(
 async function highestRevision(store: ObjectStore): Promise<number> {
   const ends = await mapConcurrently(await findTimelines(store, ""), (id) => readLastRevision(store, id));
   return ends.reduce((highest, revision) => Math.max(highest, revision), 0);
-}
-
-function roundRevisionAbove(revision: number): bigint {
-  return ((BigInt(revision) + 2n * revisionMargin - 1n) / revisionMargin) * revisionMargin;
 }
 
 function toReport(restored: RestoredBackup & Partial<Identity>, destination: NewMember | string): Report {
@@ -52,7 +45,7 @@ function toReport(restored: RestoredBackup & Partial<Identity>, destination: New
     bumpRevision === 0n
       ? "The revision was not raised, so clients of the old cluster may miss the restore: restart them."
       : `The revision was raised to ${newRevision}, and the history is marked as compacted.`,
-    ...(isFile ? fileSteps(path) : memberSteps(restored, destination)),
+    ...(isFile ? fileSteps(path, bumpRevision) : memberSteps(restored, destination)),
   ]);
   const data = {
     timeline: point.timeline,
@@ -76,10 +69,10 @@ function toReport(restored: RestoredBackup & Partial<Identity>, destination: New
 const backupAdvice =
   "Pass the original's --backup-url only if this cluster replaces it. Give a rehearsal copy another URL, or none.";
 
-function fileSteps(path: string): readonly string[] {
+function fileSteps(path: string, bumpRevision: bigint): readonly string[] {
   return [
     "Next, create a cluster from the file, and add the other members with 'litecd join':",
-    `  litecd init --snapshot ${shellQuote(path)} --advertise HOST --data-dir NEW-DIR`,
+    `  litecd init --snapshot ${shellQuote(path)}${bumpRevision === 0n ? " --keep-revisions" : ""} --advertise HOST --data-dir NEW-DIR`,
     "Add your usual flags, and --ca-keys so that client certificates keep working.",
     "With --initial-cluster instead, run 'litectl snapshot restore' with this file on each member.",
     backupAdvice,

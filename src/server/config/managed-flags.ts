@@ -23,10 +23,20 @@ export const commonFlags = {
   ),
 } as const;
 
+const bump = integer(
+  0,
+  "Add this number to the revision of --snapshot, and mark all history as compacted, so that running clients notice the restore. " +
+    "By default 1000000000 or more, to reach a round number, unless 'litectl backup restore' has raised the revision.",
+);
+
 export const initFlags = {
   "no-serve": toggle(false, "Create the cluster's files and exit. Start the member later with litecd join."),
   snapshot: text("", "Start the cluster with the data of this litecd or etcd snapshot."),
-  "bump-revision": integer(0, "Add this number to the revision of --snapshot, and mark all history as compacted."),
+  "bump-revision": { ...bump, defaultText: "", parse: (word: string) => (word === "" ? undefined : bump.parse(word)) },
+  "keep-revisions": toggle(
+    false,
+    "Keep the revision and history of --snapshot, for a live move with 'litectl make-mirror --keep-revisions'.",
+  ),
   "skip-hash-check": toggle(false, "Accept a --snapshot that has no checksum, such as a copied database file."),
   "ca-keys": text("", "Use the CAs in this copy of a member's pki/ca.json instead of creating new ones."),
 } as const;

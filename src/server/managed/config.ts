@@ -18,7 +18,7 @@ export interface InitConfig {
   readonly command: "init";
   readonly serves: boolean;
   readonly snapshot:
-    | { readonly path: string; readonly bumpRevision: number; readonly skipsHashCheck: boolean }
+    | { readonly path: string; readonly bumpRevision: bigint | "default"; readonly skipsHashCheck: boolean }
     | undefined;
   /** Path of an existing CA file. */
   readonly caKeys: string | undefined;
@@ -200,9 +200,12 @@ function certificateConfig(values: ManagedValues, { advertiseClientUrls }: Serve
 function initConfig({ addresses, values }: Arguments): InitConfig {
   if (addresses[0] !== undefined)
     throw new ConfigError(`unexpected argument ${JSON.stringify(addresses[0])}: litecd init takes only flags`, 2);
-  const { snapshot, "bump-revision": bumpRevision, "skip-hash-check": skipsHashCheck, "ca-keys": caKeys } = values;
-  if (snapshot === "" && (bumpRevision !== 0 || skipsHashCheck))
-    throw new ConfigError(`${skipsHashCheck ? "--skip-hash-check" : "--bump-revision"} requires --snapshot`, 2);
+  const { snapshot, "bump-revision": bump, "skip-hash-check": skipsHashCheck, "ca-keys": caKeys } = values;
+  const stray = (["skip-hash-check", "keep-revisions", "bump-revision"] as const).find((flag) => Boolean(values[flag]));
+  if (snapshot === "" && stray !== undefined) throw new ConfigError(`--${stray} requires --snapshot`, 2);
+  if (values["keep-revisions"] && (bump ?? 0) !== 0)
+    throw new ConfigError("--keep-revisions conflicts with --bump-revision", 2);
+  const bumpRevision = bump === undefined && !values["keep-revisions"] ? "default" : BigInt(bump ?? 0);
   return {
     command: "init",
     serves: !values["no-serve"],

@@ -167,7 +167,7 @@ async function planMember(
   await restoreSnapshot({
     snapshot: snapshot.path,
     hashCheck: snapshot.skipsHashCheck ? "skip" : "check",
-    bumpRevision: BigInt(snapshot.bumpRevision),
+    bumpRevision: snapshot.bumpRevision,
     initialCluster: [{ name, peerUrls }],
     clusterToken: "",
     identity,

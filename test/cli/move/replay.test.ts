@@ -111,6 +111,11 @@ describe("make-mirror --keep-revisions", () => {
     ],
     ["is ahead", ({ destination }) => destination.client.put("key", "b"), "a revision that the mirror did not write"],
     [
+      "is compacted beyond the source, as after a raised revision",
+      async ({ destination: { client } }) => client.compact((await client.put("key", "b")).header.revision),
+      "pass --keep-revisions to 'litecd init'",
+    ],
+    [
       "needs compacted history",
       async ({ source: { client } }) => client.compact((await client.put("key", "2")).header.revision),
       "has compacted its history past revision 2",

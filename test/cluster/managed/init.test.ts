@@ -136,4 +136,22 @@ describe("litecd init --snapshot", () => {
     await cluster.init(first, [`--snapshot=${snapshot}`]);
     expect((await cluster.connect().get("a"))?.value).toBe("1");
   });
+
+  it("raises the revision of every snapshot that a cluster has served, unless --keep-revisions is given", async () => {
+    await using cluster = await ManagedCluster.start(1);
+    const first = cluster.member(0);
+    const [old, idle] = [join(cluster.directory, "old.db"), join(cluster.directory, "idle.db")];
+    const restore = async (...flags: string[]): Promise<bigint | undefined> => {
+      await first.wipe();
+      await cluster.init(first, flags);
+      return (await cluster.connect().raw.kv.range({ key: Buffer.from("a") })).header?.revision;
+    };
+    await cluster.connect().put("a", "1");
+    await cluster.connect().maintenance.snapshot().save(old);
+    expect(await restore(`--snapshot=${old}`, "--keep-revisions")).toBe(2n);
+    expect(await restore(`--snapshot=${old}`)).toBe(2_000_000_000n);
+    await expect(cluster.connect().raw.kv.range({ key: Buffer.from("a"), revision: 3n })).rejects.toThrow("compacted");
+    await cluster.connect().maintenance.snapshot().save(idle);
+    expect(await restore(`--snapshot=${idle}`)).toBe(3_000_000_000n);
+  });
 });

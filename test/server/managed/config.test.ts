@@ -90,6 +90,8 @@ describe("an invalid command line", () => {
     [`${init} other`, "takes only flags"],
     [`${init} --token-file t`, "--token-file is a flag of litecd join"],
     [`${init} --bump-revision 5`, "requires --snapshot"],
+    [`${init} --keep-revisions`, "requires --snapshot"],
+    [`${init} --snapshot s --keep-revisions --bump-revision 5`, "conflicts with --bump-revision"],
     [`${init} --force-new-cluster`, "cannot be used with litecd init"],
     [`${init} --peer-port 2379`, "must differ"],
     [`${init} --cert-validity 1s`, "at least 2s"],

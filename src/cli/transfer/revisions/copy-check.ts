@@ -28,7 +28,8 @@ export class CopyCheck {
     const { source, destination } = this.move;
     for (let attempt = 1; ; attempt++) {
       const revision = await destination.revision();
-      if (revision > (await source.revision())) throw ownWrite(revision);
+      const latest = await source.revision();
+      if (revision > latest) throw (await isBumped(destination, latest)) ? bumpedCopy(revision) : ownWrite(revision);
       if (await this.upTo(revision)) return revision;
       // A running mirror may have moved the destination past the compaction meanwhile.
       if (attempt === attemptsMax || (await destination.revision()) === revision) throw compactedSource(revision);
@@ -89,6 +90,17 @@ export class CopyCheck {
 async function hash(cluster: MovingCluster, revision: bigint): Promise<number | undefined> {
   const response = cluster.raw.maintenance.hashKV({ revision }, cluster.call({ timeoutMs: hashMsMax }));
   return (await ignoreError(ignoreError(response, "Compacted"), "FutureRev"))?.hash;
+}
+
+/** A restore that raises the revision also compacts up to it. */
+async function isBumped(destination: MovingCluster, sourceRevision: bigint): Promise<boolean> {
+  return (await destination.compactRevision()) > sourceRevision;
+}
+
+function bumpedCopy(revision: bigint): NotACopy {
+  return new NotACopy(
+    `the destination is at revision ${revision}, ahead of the source, as after a restore that raises the revision. For a move, pass --keep-revisions to 'litecd init', and no --bump-revision to 'snapshot restore'`,
+  );
 }
 
 function differs(how: string): NotACopy {

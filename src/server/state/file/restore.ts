@@ -10,6 +10,14 @@ import { StateStore } from "./state-file-connection.js";
 /** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
 export const revisionMax = 2 ** 43 - 1;
 
+/** Exceeds the writes that a lost cluster can have made after its last snapshot or upload, even during a long outage of the store. */
+const revisionMargin = 1_000_000_000n;
+
+/** Returns the default revision after a restore. `revision` is the highest that the old cluster is known to have reached. */
+export function roundRevisionAbove(revision: number): bigint {
+  return ((BigInt(revision) + 2n * revisionMargin - 1n) / revisionMargin) * revisionMargin;
+}
+
 /** Thrown if a revision bump would exceed the maximum revision. */
 export class RevisionLimit extends Error {
   override readonly name = "RevisionLimit";
@@ -54,11 +62,23 @@ export function restoreState(options: RestoreStateOptions): RestoredDigest {
   });
 }
 
-/** Bumps the revision as {@link restoreState} does, and changes nothing else. Throws the same errors. */
+/** Returns the amount for a restore that was given none. It is 0 for a file from {@link raiseRevision}, which no cluster has served. */
+export function defaultBump(options: Pick<RestoreStateOptions, "dir" | "file">): bigint {
+  return withStore(options, (store) =>
+    store.read(() => {
+      const revision = store.tables.meta.number("revision") ?? 1;
+      return store.tables.meta.text("raised_to") === `${revision}`
+        ? 0n
+        : roundRevisionAbove(revision) - BigInt(revision);
+    }),
+  );
+}
+
+/** Bumps the revision as {@link restoreState} does, and records that for {@link defaultBump}. Throws the same errors. */
 export function raiseRevision(options: Pick<RestoreStateOptions, "dir" | "file" | "bumpRevision">): void {
   withStore(options, (store) => {
     assertBumpFits(store, options.bumpRevision);
-    store.write(() => bump(store, Number(options.bumpRevision)));
+    store.write(() => store.tables.meta.putText("raised_to", `${bump(store, Number(options.bumpRevision))}`));
   });
 }
 
@@ -101,6 +121,7 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   // The new members negotiate their own cluster version.
   tables.meta.removeText("cluster_version");
   tables.meta.removeText("downgrade_target");
+  tables.meta.removeText("raised_to");
   // The new cluster must not continue the old cluster's backup.
   removeTimeline(tables.meta);
   // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
@@ -113,9 +134,11 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   if (bumpRevision > 0n) bump(store, Number(bumpRevision));
 }
 
-function bump(store: StateStore, by: number): void {
+/** Returns the new revision. */
+function bump(store: StateStore, by: number): number {
   const { meta } = store.tables;
   const revision = (meta.number("revision") ?? 1) + by;
   meta.putNumber("revision", revision);
   compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
+  return revision;
 }

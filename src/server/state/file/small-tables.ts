@@ -41,7 +41,8 @@ export type MetaNumber =
   | "merge_revision"
   | "lag_checksum";
 
-type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust" | "backup_timeline";
+/** `raised_to` exists only in a file from `backup restore`, and is the revision that the restore set. */
+type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust" | "backup_timeline" | "raised_to";
 
 interface MetaRow {
   readonly k: string;
