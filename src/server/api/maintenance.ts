@@ -74,10 +74,22 @@ async function alarm(
 ): Promise<rpc.AlarmResponse> {
   const known = isEnumValue(rpc.AlarmRequest_AlarmAction, request.action) && isEnumValue(rpc.AlarmType, request.alarm);
   if (!known) throw new WireError(status.InvalidAlarm);
-  const options = new CallOptions(context, await guard.caller(context));
-  const { revision, response } = await replica.propose<"alarm">({ $case: "alarm", value: request }, options);
-  const alarms = response.alarms.map(({ memberId, type }) => ({ memberID: memberId, alarm: rpc.AlarmType[type] }));
-  return { header: headerAt(replica, revision), alarms };
+  const caller = await guard.caller(context);
+  if (request.action === rpc.AlarmRequest_AlarmAction.GET) {
+    // etcd lists alarms through its log, so every monitor that polls them writes to every member's disk.
+    await replica.linearizableRead(context);
+    replica.state.auth().assertUser(caller);
+    const all = replica.state.alarms().map(toAlarmMember);
+    const alarms = all.filter((one) => request.alarm === rpc.AlarmType.NONE || one.alarm === request.alarm);
+    return { header: headerNow(replica), alarms };
+  }
+  const body = { $case: "alarm", value: request } as const;
+  const { revision, response } = await replica.propose<"alarm">(body, new CallOptions(context, caller));
+  return { header: headerAt(replica, revision), alarms: response.alarms.map(toAlarmMember) };
+}
+
+function toAlarmMember({ memberId, type }: Alarm): rpc.AlarmMember {
+  return { memberID: memberId, alarm: rpc.AlarmType[type] };
 }
 
 function isEnumValue(names: Readonly<Record<string, number>>, value: number): boolean {

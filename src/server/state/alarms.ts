@@ -33,6 +33,7 @@ export class Alarms {
   /** Applies an alarm request and returns the affected alarms. Throws WireError for an unknown action. */
   handle({ action, memberID: memberId, alarm: type }: AlarmRequest, hash: StateHash): readonly Alarm[] {
     switch (action) {
+      // Only the log entries of earlier releases list alarms.
       case Action.GET:
         return this.#active.filter((alarm) => type === AlarmType.NONE || alarm.type === type).flatMap(toAlarm);
       case Action.ACTIVATE:

@@ -60,16 +60,17 @@ describe("status", () => {
 });
 
 describe("alarms", () => {
-  it("go through the Raft log, even for GET", async () => {
+  it("are changed through the Raft log, and listed without a write", async () => {
     const { services, context, replica } = openFixture();
     const on = { action: Action.ACTIVATE, memberID: 7n, alarm: AlarmType.NOSPACE };
     const get = { action: Action.GET, memberID: 99n, alarm: AlarmType.NONE };
     const alarms = [{ memberID: 7n, alarm: AlarmType.NOSPACE }];
     expect((await services.maintenance.alarm(on, context())).alarms).toEqual(alarms);
     expect((await services.maintenance.alarm(get, context())).alarms).toEqual(alarms);
+    expect((await services.maintenance.alarm({ ...get, alarm: AlarmType.CORRUPT }, context())).alarms).toEqual([]);
     expect((await services.maintenance.alarm({ ...on, action: Action.DEACTIVATE }, context())).alarms).toEqual(alarms);
     expect((await services.maintenance.alarm(get, context())).alarms).toEqual([]);
-    expect(replica.proposed).toHaveLength(4);
+    expect(replica.proposed).toHaveLength(2);
   });
 
   it("with an unknown action or type never reach the Raft log", async () => {
