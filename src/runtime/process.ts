@@ -21,11 +21,13 @@ export interface World {
 /** `process.stdout`, `process.stderr`, or a test double. */
 export interface StandardOutput {
   readonly isTTY?: boolean;
+  readonly fd?: number;
   write(text: string): unknown;
   on?(event: "error", listener: (error: NodeJS.ErrnoException) => void): unknown;
 }
 
 type WorldEvent =
+  | "exit"
   | "SIGTERM"
   | "SIGINT"
   | "SIGHUP"

@@ -1,7 +1,10 @@
 /** Log destinations, and changing the log level at runtime. */
-import { closeSync, fstatSync, openSync, writeSync } from "node:fs";
+import { appendFile, appendFileSync, close, fstatSync, open, openSync } from "node:fs";
 import { resolve } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { promisify } from "node:util";
 import { createLogger, type Logger, type LogLevel } from "../runtime/logger.js";
+import type { World } from "../runtime/process.js";
 import type { LogConfig, LogOutput, LogRotation } from "./config/config.js";
 import { LogRotator } from "./log-rotation.js";
 
@@ -14,18 +17,13 @@ export interface OpenLog {
   toggleDebug(): LogLevel;
 }
 
-export interface StandardOutputs {
-  readonly stdout: { write(text: string): unknown };
-  readonly stderr: { write(text: string): unknown };
-}
-
 type Writer = (line: string) => void;
 
 /** Throws the system error if a log file cannot be opened. */
-export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
+export function openLog(config: LogConfig, world: World): OpenLog {
   let { level } = config;
   const normalLevel = level === "debug" ? "info" : level;
-  const writers = config.outputs.map((output) => createWriter(output, config, standard));
+  const writers = config.outputs.map((output) => createWriter(output, config, world));
   const write = (line: string): void => writers.forEach((writer) => writer(line));
   return {
     logger: createLogger({ level: () => level, format: config.format, write, now: () => new Date() }, "main"),
@@ -36,43 +34,51 @@ export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
   };
 }
 
-function createWriter(output: LogOutput, { rotation }: LogConfig, { stdout, stderr }: StandardOutputs): Writer {
-  switch (output.kind) {
-    case "stderr":
-      return (line) => void stderr.write(line);
-    case "stdout":
-      return (line) => void stdout.write(line);
-    case "file": {
-      const { path } = output;
-      let failed = false;
-      const onFailure = (error: unknown): void => {
-        if (!failed) stderr.write(`litecd: failed to write to ${path}, log lines are being lost: ${String(error)}\n`);
-        failed = true;
-      };
-      const file = new LogFile({ path, rotation, now: () => new Date(), onFailure });
-      return (line) => file.write(line);
-    }
-  }
+function createWriter(output: LogOutput, { rotation }: LogConfig, world: World): Writer {
+  if (output.kind === "file") return fileWriter({ path: output.path, rotation }, world);
+  const stream = world[output.kind];
+  // The runtime would write synchronously to a stream that is redirected to a file.
+  if (stream.fd === undefined || !fstatSync(stream.fd).isFile()) return (line) => void stream.write(line);
+  return fileWriter({ path: output.kind, descriptor: stream.fd, rotation: undefined }, world);
+}
+
+function fileWriter(target: Omit<LogFileOptions, "now" | "onFailure">, world: World): Writer {
+  let failed = false;
+  const onFailure = (error: unknown): void => {
+    if (!failed && target.descriptor === undefined)
+      world.stderr.write(`litecd: failed to write to ${target.path}, log lines are being lost: ${String(error)}\n`);
+    failed = true;
+  };
+  const file = new LogFile({ ...target, now: () => new Date(), onFailure });
+  world.on("exit", () => file.flushSync());
+  return (line) => file.write(line);
 }
 
 export interface LogFileOptions {
   readonly path: string;
+  /** Given if the file is already open. */
+  readonly descriptor?: number;
   readonly rotation: LogRotation | undefined;
   readonly now: () => Date;
   /** Called whenever a write, rotation or cleanup fails. If the disk is full, log lines are lost, but logging does not stop the member. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** A log file. Writes are synchronous, so the last line survives a process crash. */
+/** The lines that can wait for a stalled disk. Further lines are dropped. */
+const waitingLinesMax = 10_000;
+
+/** A log file. It is written in the background, so that a stalled disk does not stop heartbeats and lease renewals. */
 export class LogFile {
   private readonly options: LogFileOptions;
   private file: number;
   private sizeBytes: number;
   private readonly rotator: LogRotator | undefined;
+  private readonly waiting: string[] = [];
+  private writing: Promise<void> | undefined;
 
   /** Throws the system error if the file cannot be opened. */
   constructor(options: LogFileOptions) {
-    this.file = openSync(options.path, "a", 0o600);
+    this.file = options.descriptor ?? openSync(options.path, "a", 0o600);
     const found = fstatSync(this.file);
     this.sizeBytes = found.size;
     // Devices and pipes are not rotated. Store an absolute path, because the process may change its working directory.
@@ -82,29 +88,52 @@ export class LogFile {
   }
 
   write(line: string): void {
-    const { rotation, onFailure } = this.options;
+    if (this.waiting.length >= waitingLinesMax) return this.options.onFailure("the disk is too slow");
+    this.waiting.push(line);
+    this.writing ??= this.writeWaiting();
+  }
+
+  /** Writes the waiting lines as the process exits. */
+  flushSync(): void {
     try {
-      const bytes = Buffer.byteLength(line);
-      if (rotation !== undefined && this.sizeBytes > 0 && this.sizeBytes + bytes > rotation.bytesMax) {
-        this.rotate();
-      }
-      writeSync(this.file, line);
-      this.sizeBytes += bytes;
+      if (this.waiting.length > 0) appendFileSync(this.file, this.waiting.splice(0).join(""));
     } catch (error) {
-      onFailure(error);
+      this.options.onFailure(error);
     }
   }
 
-  /** Resolves when the pending compression and deletion of rotated files has finished. */
-  settled(): Promise<void> {
-    return this.rotator?.cleaning ?? Promise.resolve();
+  /** Resolves when all lines are written, and the compression and deletion of rotated files has finished. */
+  async settled(): Promise<void> {
+    await this.writing;
+    await this.rotator?.cleaning;
   }
 
-  private rotate(): void {
-    this.rotator?.rotateSync();
-    const next = openSync(this.options.path, "a", 0o600);
-    closeSync(this.file);
-    this.file = next;
+  private async writeWaiting(): Promise<void> {
+    // A line that is logged just before an exit must still be waiting then.
+    await setImmediate();
+    while (this.waiting.length > 0) await this.writeBatch().catch(this.options.onFailure);
+    this.writing = undefined;
+  }
+
+  /** Writes the lines that fit before the next rotation. */
+  private async writeBatch(): Promise<void> {
+    const bytesMax = this.options.rotation?.bytesMax ?? Infinity;
+    let [text, bytes] = ["", 0];
+    for (let line = this.waiting[0]; line !== undefined; line = this.waiting[0]) {
+      const lineBytes = Buffer.byteLength(line);
+      if (bytes > 0 && this.sizeBytes + bytes + lineBytes > bytesMax) break;
+      [text, bytes] = [text + this.waiting.shift(), bytes + lineBytes];
+    }
+    if (this.sizeBytes > 0 && this.sizeBytes + bytes > bytesMax) await this.rotate();
+    await promisify(appendFile)(this.file, text);
+    this.sizeBytes += bytes;
+  }
+
+  private async rotate(): Promise<void> {
+    await this.rotator?.rotate();
+    const old = this.file;
+    this.file = await promisify(open)(this.options.path, "a", 0o600);
     this.sizeBytes = 0;
+    await promisify(close)(old);
   }
 }

@@ -1,5 +1,5 @@
 /** Rotates a log file as etcd does: a full file is renamed to name-<time>.ext, and older files are compressed or deleted. */
-import { createReadStream, renameSync } from "node:fs";
+import { createReadStream } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -29,11 +29,6 @@ export class LogRotator {
   /** Renames the file. The caller then opens the path again. */
   async rotate(): Promise<void> {
     await rename(this.options.path, this.nextName());
-    this.startCleanUp();
-  }
-
-  rotateSync(): void {
-    renameSync(this.options.path, this.nextName());
     this.startCleanUp();
   }
 

@@ -30,9 +30,9 @@ async function fill(rotation: LogRotation, lines: number): Promise<unknown[]> {
   const file = new LogFile({ path: join(directory, "a.log"), rotation, now: () => new Date(nowMs), onFailure });
   for (let n = 0; n < lines; n += 1) {
     file.write(`${String(n).padStart(39, ".")}\n`);
+    await file.settled();
     nowMs += 1000;
   }
-  await file.settled();
   return failures;
 }
 
@@ -60,7 +60,7 @@ describe("a log file", () => {
     expect(statSync(join(directory, "a.log")).isCharacterDevice()).toBe(true);
   });
 
-  it("keeps its location when the working directory changes", () => {
+  it("keeps its location when the working directory changes", async () => {
     const failures: unknown[] = [];
     const home = process.cwd();
     try {
@@ -69,6 +69,7 @@ describe("a log file", () => {
       const file = new LogFile({ path: "a.log", rotation: rules, now: () => new Date(0), onFailure });
       process.chdir("/");
       for (let n = 0; n < 2; n += 1) file.write("x".repeat(90));
+      await file.settled();
     } finally {
       process.chdir(home);
     }
@@ -91,10 +92,23 @@ describe("a log file", () => {
     expect(names()).toEqual(["a-2026-12-17T21-00-00.000.log", "a-2026-12-18T21-00-02.005.log", "a.log"]);
   });
 
+  it("is written in the background with a bounded queue, and at once when the process exits", async () => {
+    const [path, onFailure] = [join(directory, "a.log"), vi.fn<(error: unknown) => void>()];
+    const file = new LogFile({ path, rotation: undefined, now: () => new Date(), onFailure });
+    for (let n = 0; n <= 10_000; n += 1) file.write("x");
+    expect([statSync(path).size, onFailure.mock.calls]).toEqual([0, [["the disk is too slow"]]]);
+    file.flushSync();
+    expect(statSync(path).size).toBe(10_000);
+    await file.settled();
+    expect(statSync(path).size).toBe(10_000);
+  });
+
   it("that cannot be written loses lines but does not crash the process", async () => {
     const failures: unknown[] = [];
     const options = { rotation: undefined, now: () => new Date(), onFailure: (error: unknown) => failures.push(error) };
-    new LogFile({ ...options, path: "/dev/full" }).write("a line\n");
+    const file = new LogFile({ ...options, path: "/dev/full" });
+    file.write("a line\n");
+    await file.settled();
     expect(String(failures[0])).toContain("ENOSPC");
   });
 });
@@ -166,7 +180,9 @@ describe("the log of a member", () => {
       const { token } = await client.authenticate({ name: "root", password: "s3cret" });
       await client.userChangePassword({ name: "root", password: "s3cret" }, { metadata: { token } });
       await expect(client.authenticate({ name: "root", password: "s3cret-wrong" })).rejects.toThrow();
+      expect(await member.end("SIGTERM")).toBe(0);
 
+      expect(lines("member stopped")).toHaveLength(1);
       expect(lines("request stats")[0]).toMatchObject({
         level: "debug",
         "response type": "/etcdserverpb.KV/Put",

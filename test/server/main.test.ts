@@ -408,7 +408,7 @@ describe("a member", () => {
     fake.emit("SIGTERM");
     await running;
     expect(fake.err).toBe("");
-    expect(fake.out).toBe(readFileSync(path, "utf8"));
+    await expect.poll(() => readFileSync(path, "utf8")).toBe(fake.out);
     expect(fake.out.split("\n").filter(Boolean)).toHaveLength(2);
     expect(fake.out).toContain("a warning");
   });

@@ -44,6 +44,7 @@ export class Database {
   readonly #synchronous: Synchronous;
   readonly #schema: Schema;
   readonly #closesLast: boolean;
+  readonly #isShared: boolean;
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
   #isWriting = false;
@@ -62,6 +63,7 @@ export class Database {
     this.#synchronous = options.synchronous;
     this.#schema = options.schema;
     this.#closesLast = options.closesLast === true;
+    this.#isShared = options.lockingMode === "normal";
     this.#onFailure = options.onFailure;
     this.#connection = openConnection(options);
     this.#begin = this.#connection.prepare("BEGIN IMMEDIATE");
@@ -139,12 +141,21 @@ export class Database {
       if (!this.#isWriting) this.#begin.run();
       this.#isWriting = end === "leave open";
       const result = work();
-      if (end === "commit") this.#commit.run();
+      if (end === "commit") this.#commitForReaders();
       return result;
     } catch (error) {
       this.#failed = true;
       throw this.#failure(error);
     }
+  }
+
+  /**
+   * The first reader of each commit stores a read mark in the memory-mapped -shm file. That store waits for the disk while the page is
+   * written back or the file system is frozen. The writer therefore reads first, so that the main thread finds the mark and stores nothing.
+   */
+  #commitForReaders(): void {
+    this.#commit.run();
+    if (this.#isShared) this.#version.get();
   }
 
   /** Whether a write transaction was left open. */

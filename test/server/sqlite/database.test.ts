@@ -1,5 +1,5 @@
 /** Tests of the SQLite database wrapper: pragmas, fail-stop behaviour and error classification. */
-import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -210,4 +210,16 @@ describe("the driver", () => {
     expect(compareVersions("3.100.0", "3.51.3")).toBeGreaterThan(0);
     expect(compareVersions("3.52", "3.51.3")).toBeGreaterThan(0);
   });
+});
+
+it("spares a reader any write to the -shm file, which would block on a frozen file system", () => {
+  const writer = openDatabase();
+  const reader = openDatabase({ access: "readOnly" });
+  for (let rows = 1; rows <= 6; rows++) {
+    insert(writer, rows);
+    if (rows % 2 === 0) writer.checkpoint(rows === 4 ? "TRUNCATE" : "PASSIVE");
+    const before = readFileSync(`${writer.path}-shm`);
+    expect(count(reader)).toBe(rows);
+    expect(readFileSync(`${writer.path}-shm`).equals(before)).toBe(true);
+  }
 });
