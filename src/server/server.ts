@@ -5,6 +5,7 @@
 
 import { hostname } from "node:os";
 import { resolve } from "node:path";
+import { pause } from "../base/async/cancellation.js";
 import { memberVersion } from "../base/versions.js";
 import { systemClock, systemRandom } from "../runtime/clock.js";
 import { type FileReserve, fileReserve } from "../runtime/file-descriptor-reserve.js";
@@ -183,6 +184,7 @@ export async function startServerWith(
       // Client connections wait until the member's name and client URLs are published.
       const clientUrls = ports.advertised(config.advertiseClientUrls);
       await publish({ ...member, logger: logger.in("publish"), name: config.name, clientUrls, signal: starting });
+      await waitForCallers(member, starting);
       await storeAddressIfAlone(options, member, known !== undefined);
       await extension.beforeServing?.(member, starting);
       await version.known();
@@ -327,6 +329,15 @@ async function storeAddressIfAlone(
   const urls = configuredPeerUrls(config);
   if (urls !== undefined && (isManaged || config.forceNewCluster) && member.replica.state.members().length === 1)
     await storeOwnAddress({ ...member, logger, urls });
+}
+
+/** Enough for a peer to find this member at a new IP address (peer/address-book.ts). */
+const callersWaitMs = 10_000;
+
+/** Waits until the running peers reach this member. A rolling update stops the next member as soon as this one is ready. */
+async function waitForCallers({ peers, clock }: Member, signal: AbortSignal): Promise<void> {
+  const endMs = clock.monotonicMs() + callersWaitMs;
+  while (peers.awaitsCaller() && clock.monotonicMs() < endMs) await pause(clock, 10, signal);
 }
 
 function abortOnRemoval(signal: AbortSignal, { removed }: Member): AbortSignal {

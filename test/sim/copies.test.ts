@@ -16,6 +16,8 @@ class Machines {
   readonly all: SimLinks[] = [];
   readonly duplicates: SimLinks[] = [];
   readonly counted = new Set<SimLinks>();
+  /** Where a name leads for a member, keyed by the member's id and the URL. By default, it leads to the first machine. */
+  readonly dns = new Map<string, string>();
   private readonly cuts = new Set<string>();
   private hosts = 0;
 
@@ -49,7 +51,10 @@ class Machines {
       process,
       random,
       electionMs,
-      at: (at) => this.running.find(({ options }) => options.url === at),
+      at: (at) => {
+        const address = at.split("#")[1] ?? this.dns.get(`${id} ${at}`) ?? at;
+        return this.running.find(({ options }) => options.url === address);
+      },
       isOpen: (from, to) => !this.cuts.has(pair(from.options.url, to.options.url)),
       onConnected: (to) => this.counted.add(to),
       onDuplicate: () => {
@@ -57,13 +62,13 @@ class Machines {
         process.stop();
       },
     });
-    links.book.setMembers(this.ids.filter((one) => one !== id).map((one) => ({ id: one, peerUrls: [`stored${one}`] })));
+    links.book.setMembers(this.ids.filter((one) => one !== id).map((one) => ({ id: one, peerUrls: [storedUrl(one)] })));
     this.all.push(links);
     return links;
   }
 
   async startAll() {
-    const members = this.ids.map((id) => this.start(id, `stored${id}`));
+    const members = this.ids.map((id) => this.start(id, storedUrl(id)));
     await this.world.sleep(2000);
     return this.random.shuffled(members) as [SimLinks, SimLinks, ...SimLinks[]];
   }
@@ -81,6 +86,10 @@ class Machines {
     for (const from of running)
       for (const to of running) if (from !== to) expect(from.peer(to.identity.id) === to, "connected").toBe(true);
   }
+}
+
+function storedUrl(id: bigint) {
+  return `http://stored${id}:2380`;
 }
 
 function pair(a: string, b: string) {
@@ -181,11 +190,12 @@ simulate("after any partitions have healed, at most one process of each member i
   const { world, random } = machines;
   const [original] = await machines.startAll();
   const url = machines.newUrl();
+  const configuredUrl = random.pick([url, original.options.url]);
   const urls = [url, ...machines.running.map(({ options }) => options.url)];
   for (let round = 0; round < 5; round++) {
     machines.partition(urls, 0.7);
     await world.sleep(random.around(8000));
-    if (round === 0) machines.start(original.identity.id, url);
+    if (round === 0) machines.start(original.identity.id, url, { configuredUrl });
   }
   machines.partition([], 0);
   await world.sleep(settleMs);
@@ -217,9 +227,9 @@ simulate("members that restart, move or have outdated flags are never taken for 
   for (let round = 0; round < 12; round++) {
     const { identity, options } = random.pick(machines.running);
     options.process.stop();
-    const url = random.pick([options.url, `stored${identity.id}`, machines.newUrl()]);
+    const url = random.pick([options.url, storedUrl(identity.id), machines.newUrl()]);
     const seedUrls = machines.running.map((other) => other.options.url);
-    const configuredUrl = url.startsWith("stored") && random.chance(0.5) ? "outdated" : url;
+    const configuredUrl = url === storedUrl(identity.id) && random.chance(0.5) ? "outdated" : url;
     machines.start(identity.id, url, { configuredUrl, seedUrls, disk: options.disk });
     machines.partition([url, ...seedUrls], random.pick([0, 0.5]));
     const { process } = random.pick(machines.running).options;
@@ -240,4 +250,29 @@ simulate("members find each other after all have moved, even if they know only o
   await machines.world.sleep(settleMs);
   expect(machines.running.length).toBe(machines.ids.length);
   machines.expectFullMesh();
+});
+
+simulate("members that return under their names connect while the others resolve old addresses", async (machines) => {
+  const { world, random } = machines;
+  await machines.startAll();
+  for (let round = 0; round < 6; round++) {
+    const { identity, options } = random.pick(machines.running);
+    options.process.stop();
+    await world.sleep(random.around(3000));
+    const [url, configuredUrl] = [machines.newUrl(), storedUrl(identity.id)];
+    for (const id of machines.ids) if (random.chance(0.5)) machines.dns.set(`${id} ${configuredUrl}`, url);
+    // A new machine has no cached answers.
+    for (const { options: other } of machines.running)
+      machines.dns.set(`${identity.id} ${storedUrl(other.id)}`, other.url);
+    machines.start(identity.id, url, { configuredUrl, disk: options.disk });
+    await world.sleep(settleMs / 2);
+    machines.expectFullMesh();
+    expect(machines.running.flatMap(({ book }) => book.problems())).toEqual([]);
+  }
+  for (const { options } of machines.running)
+    for (const id of machines.ids) machines.dns.set(`${id} ${storedUrl(options.id)}`, options.url);
+  await world.sleep(settleMs);
+  const dialed = machines.running.flatMap(({ book }) => book.sightings());
+  expect(dialed.map(({ url }) => url)).toEqual(dialed.map(({ id }) => storedUrl(id)));
+  expect(machines.duplicates.length).toBe(0);
 });

@@ -470,6 +470,21 @@ export const mutations: readonly Mutation[] = [
       },
     ],
   },
+  {
+    name: "emptied-member-votes",
+    finds: ["empty disk"],
+    seeds: 20,
+    minutes: 2,
+    bug: "a member that lost its disk takes part again if no peer responded during its bootstrap",
+    only: ["emptyDisk", "crash"],
+    patches: [
+      {
+        file: "src/server/replica/lost-entries.ts",
+        find: "core.stableIndex > bootstrapIndex",
+        replace: "core.stableIndex >= 0",
+      },
+    ],
+  },
   ...stateMutations,
   ...diskMutations,
   ...joinMutations,

@@ -27,6 +27,7 @@ it(`the simulator finds no violation in ${chosen.length} seeds`, {
     "promote",
     "addLearner",
     "empty disk refused",
+    "emptied member stopped",
     "rollback refused",
     "moved majorities",
     "swapped addresses",

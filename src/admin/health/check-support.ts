@@ -190,7 +190,7 @@ export function membersWithLostEntries(
 }
 
 export function describeLostEntries(name: string): string {
-  return `${name} has lost log entries that it had acknowledged, and refuses to start. Its disk was probably restored from an older copy`;
+  return `${name} has lost log entries that it had acknowledged, and refuses to start. Its disk was probably emptied, or restored from an older copy`;
 }
 
 /** A member that has lost entries cannot help to restore the quorum. */

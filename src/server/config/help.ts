@@ -93,7 +93,7 @@ export const chapters: readonly Chapter[] = [
         "The last durable position of the Raft log and the latest vote. Used at startup to detect that the end of the log was lost.",
       ],
       [
-        "member/entries-lost, member/ahead-of-leader, member/copied",
+        "member/entries-lost, member/emptied, member/ahead-of-leader, member/copied",
         "Exists only if the member has lost acknowledged log entries, has entries that the leader lost, or is a copy. The member then refuses to start.",
       ],
       [

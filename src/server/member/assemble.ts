@@ -266,18 +266,18 @@ export async function publish(options: PublishOptions): Promise<void> {
 /**
  * Makes one attempt to publish. If the name and URLs are already published, only checks that a quorum is available.
  *
- * A joining member waits for its first snapshot before it proposes. Otherwise that snapshot could already include the proposed entry. The
- * member would then never apply the entry itself, and would never get a result.
+ * The linearizable read comes first, so that the member has a durable entry before its peers record that it has run
+ * (replica/lost-entries.ts). A joining member also gets its first snapshot then. If that snapshot included the proposed entry, the member
+ * would never apply the entry itself, and would never get a result.
  */
 async function attempt({ replica, name, clientUrls, signal }: PublishOptions): Promise<void> {
   const { memberId } = replica.status();
-  const isKnown = (): boolean => replica.state.members().some(({ id }) => id === memberId);
   const isPublished = (): boolean =>
     replica.state.members().some((member) => {
       return member.id === memberId && member.name === name && member.clientUrls.join() === clientUrls.join();
     });
   if (isPublished() && replica.status().paused === true) return;
-  if (!isKnown() || isPublished()) await replica.linearizableRead({ signal });
+  await replica.linearizableRead({ signal });
   if (isPublished()) return;
   await replica.propose(
     { $case: "memberPublish", value: { id: memberId, name, clientUrls: [...clientUrls] } },

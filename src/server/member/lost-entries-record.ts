@@ -1,6 +1,7 @@
 /**
  * The record that a member has lost log entries that it had acknowledged. Only the leader that received the acknowledgements can show the
  * loss. A later leader would accept the member, whose vote could then elect a leader that lacks committed entries.
+ * The same holds for a member that was emptied, which only the peers that remember its earlier run can show.
  * A process that has run beside another with the same member id (peer/address-book.ts) lacks whatever that one acknowledged.
  * A member that has committed entries which the leader lacks is recorded too, because the leader's next snapshot would overwrite them.
  *
@@ -13,7 +14,7 @@ import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 
 /** The causes, which are also the names of their files. */
-const causes = ["entries-lost", "copied", "ahead-of-leader"] as const;
+const causes = ["entries-lost", "emptied", "copied", "ahead-of-leader"] as const;
 /** A leader that is behind a follower needs no record. Its disk may be intact, and the decision depends on the follower's data. */
 type Cause = (typeof causes)[number] | "behind-follower";
 
@@ -60,6 +61,12 @@ function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: s
     ? "empty its data directory and run 'litecd join' again"
     : `run 'litectl member remove ${memberId.toString(16)}' and 'litectl member add', ` +
       "then start it on an empty data directory with --initial-cluster-state existing";
+  if (cause === "emptied")
+    return new StorageFailure(
+      "lostTail",
+      `member ${memberId.toString(16)} has already been bootstrapped, but its data is missing (${evidence}), so it must not vote. ` +
+        `If its volume or --data-dir is wrong, correct that. Otherwise start the other members, and replace this one: ${how}`,
+    );
   if (cause === "ahead-of-leader" || cause === "behind-follower") {
     const [holder, other] =
       cause === "ahead-of-leader" ? ["this member", "the leader"] : ["another member", "this leader"];

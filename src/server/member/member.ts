@@ -311,6 +311,7 @@ function listenForPeers(
   return startPeers({
     ...initial.identity,
     ...peerAdmission(opened.durable, origin),
+    createdMs: () => state.reader.createdMs(),
     listenUrls: config.listenPeerUrls,
     reusePort: config.socketReusePort,
     tls: security.peers,

@@ -13,6 +13,8 @@
  * 4. If two members count different processes after a partition, the one that has counted its process for less time disconnects.
  * 5. A refused process is a duplicate if the counted one has responded since, and a survey has found it connected to nobody. The two have
  *    then run at the same time, so the refused one may lack acknowledged entries. It must stay out for good.
+ * 6. DNS may still return a peer's previous address. The address from which the peer has called is then dialed under the peer's name. A
+ *    clone has the same name, so that address counts as another place than the home, and rule 3 applies.
  *
  * A survey requests the cluster view from every known URL, including those on the command line. It also introduces this process, so that
  * members find each other after all of them have moved. Surveys run only while a peer is disconnected, refused or not at a stored URL.
@@ -23,6 +25,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerAddress } from "../replica/types.js";
 import type { PeerProcess, Refusal } from "./handshake.js";
+import { pinUrl, unpinUrl } from "./host-names.js";
 
 /** A peer that was last reached at `to`. The record is void once its stored URLs are no longer `from`. */
 export interface Move {
@@ -60,7 +63,7 @@ export interface AddressBookOptions {
 interface Sighting {
   readonly id: MemberId;
   readonly instance: string;
-  readonly url: string;
+  url: string;
   /** The process was running at this time or later. */
   aliveMs: number;
 }
@@ -112,6 +115,8 @@ export class AddressBook {
   private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
   /** The accepted processes that are dialed at their announced URLs: those of members that have moved, and callers that are not members. */
   private readonly announced = new Map<MemberId, PeerProcess>();
+  /** The members that have called, with their home URLs pinned to the address that they called from. */
+  private readonly callers = new Map<MemberId, PeerProcess>();
   private readonly connections = new Map<MemberId, Connection>();
   /** The latest connection to each peer, even if it has ended. */
   private readonly latest = new Map<MemberId, Connection>();
@@ -182,9 +187,11 @@ export class AddressBook {
     return { kind: "address", reason: `${member} ${why}; waiting until no member reaches its previous process` };
   }
 
-  /** Records an accepted caller that is not a member, so that this member can reply. The caller may be a leader that joined recently. */
-  addCaller(process: PeerProcess): void {
+  /** Records an accepted caller and its IP address, so that this member can reply. A non-member may be a leader that joined recently. */
+  addCaller(process: PeerProcess, address?: string): void {
     const { id, urls } = process;
+    const pinned = urls.flatMap((url) => (address !== undefined && this.isHome(id, [url]) ? pinUrl(url, address) : []));
+    if (pinned.length > 0) this.callers.set(id, { ...process, urls: pinned });
     const count = [...this.announced.keys()].filter((known) => known !== id && !this.isMember(known)).length;
     if (this.isMember(id) || id === this.options.memberId || urls.length === 0 || count >= callersMax) return;
     this.announced.set(id, process);
@@ -193,7 +200,9 @@ export class AddressBook {
 
   /** Called when a caller's last stream has ended. */
   removeCaller(id: MemberId): void {
-    if (!this.isMember(id) && this.announced.delete(id)) this.options.onChange();
+    const isPinned = this.announced.get(id)?.urls.some((url) => unpinUrl(url) !== url) === true;
+    this.callers.delete(id);
+    if ((isPinned || !this.isMember(id)) && this.announced.delete(id)) this.options.onChange();
   }
 
   /** Records that the link to a peer is connected to an accepted process. */
@@ -205,8 +214,9 @@ export class AddressBook {
     this.connections.set(id, connection);
     if (this.isMember(id)) {
       this.latest.set(id, connection);
-      if (!this.isHome(id, [url])) this.setHome(id, this.isStored(id, [url]) ? undefined : urls);
-      this.announced.delete(id);
+      if (!this.isHome(id, [unpinUrl(url)])) this.setHome(id, this.isStored(id, [url]) ? undefined : urls);
+      // The link's other lane may still need a pinned URL.
+      if (unpinUrl(url) === url) this.announced.delete(id);
     }
     this.options.onChange();
   }
@@ -230,7 +240,9 @@ export class AddressBook {
 
   /** Returns the members that are connected at a URL other than the stored ones, and the processes that have been refused for a while. */
   problems(): readonly AddressProblem[] {
-    const moved = this.moved().map(({ id, urls }) => ({ id, urls, kind: "moved" as const }));
+    const moved = this.moved().flatMap(({ id, url, urls }) =>
+      this.isStored(id, [unpinUrl(url)]) ? [] : { id, urls, kind: "moved" as const },
+    );
     const refused = [...this.claims.values()].flatMap(({ process: { id, urls }, sinceMs, lastMs, isDuplicate }) => {
       if (!isDuplicate && lastMs - sinceMs < claimMs.waiting) return [];
       return { id, urls, kind: isDuplicate ? ("duplicate" as const) : ("refused" as const) };
@@ -255,7 +267,12 @@ export class AddressBook {
     this.nextSurveyMs = this.nowMs + surveyIntervalMs;
     const claims = this.waiting();
     const connections = [...this.connections.values()];
-    const urls = [...connections.map(({ url }) => url), ...(isSearching ? this.searchUrls(claims) : [])];
+    const callers = [...this.callers.values()].filter(({ id }) => !this.connections.has(id));
+    const urls = [
+      ...connections.flatMap(({ url }) => [url, unpinUrl(url)]),
+      ...callers.flatMap((caller) => caller.urls),
+      ...(isSearching ? this.searchUrls(claims) : []),
+    ];
     const replies = await Promise.all([...new Set(urls)].map((url) => this.request(url)));
     this.isSurveying = false;
     const responded = replies.filter((reply) => reply !== undefined);
@@ -269,6 +286,14 @@ export class AddressBook {
       const objections = responded.filter((reply) => this.objects(reply, process));
       if (objections.length === 0) this.accept(process, process.urls);
       else this.warnOfEarlierRelease(claim, objections);
+    }
+    for (const caller of isComplete ? callers : []) {
+      const { id, instance } = caller;
+      const found = responded.filter(({ view }) => view.process?.instance === instance).map(({ url }) => url);
+      // The address may be that of a NAT gateway, and the name may lead to the caller by now.
+      if (found.length === 0 || this.isHome(id, found) || this.connections.has(id)) continue;
+      if (this.callers.get(id)?.instance === instance && !responded.some((reply) => this.objects(reply, caller)))
+        this.accept(caller, caller.urls);
     }
   }
 
@@ -303,6 +328,9 @@ export class AddressBook {
     const { origin } = this.options;
     if (origin !== undefined && (view.origin ?? origin) !== origin) return undefined;
     const { process } = view;
+    const pinned = process && this.connections.get(process.id);
+    // The name has caught up, so the pinned address is the home.
+    if (pinned !== undefined && pinned.instance === process?.instance && unpinUrl(pinned.url) === url) pinned.url = url;
     // A process that does not count may be part of a copied cluster. Its reports must not displace the real members.
     if (process !== undefined && this.isMember(process.id) && this.refusal(process, url) === undefined) {
       const reports = view.connected.map((sighting) => toReport(sighting, requestedMs, this.reports.get(process.id)));
@@ -373,6 +401,7 @@ export class AddressBook {
 
   /** Returns the URLs at which a process may be connected without being another process. */
   private urlsOf({ id, instance, urls }: PeerProcess, dialedUrl: string | undefined): readonly string[] {
+    if (dialedUrl !== undefined && unpinUrl(dialedUrl) !== dialedUrl) return [dialedUrl];
     const isAtHome = this.isHome(id, dialedUrl === undefined ? urls : [dialedUrl, ...urls]);
     const announced = this.announced.get(id);
     const wasAtHome = announced?.instance === instance && announced.urls.length === 0;

@@ -95,10 +95,11 @@ export function parsePeerUrl(url: string): PeerEndpoint {
 }
 
 function tcpEndpoint(url: string, afterScheme: string): Pick<PeerEndpoint, "address" | "name"> {
-  const parsed = parseHostAndPort(afterScheme.replace(/\/$/, ""));
+  const [authority = "", pinnedAddress] = afterScheme.split("#");
+  const parsed = parseHostAndPort(authority.replace(/\/$/, ""));
   if (parsed === undefined || parsed.port > 65_535)
     throw new PeerUrlError(`invalid peer URL ${url}: expected scheme://host:port`);
-  return { address: { host: parsed.host, port: parsed.port }, name: withoutZone(parsed.name) };
+  return { address: { host: pinnedAddress ?? parsed.host, port: parsed.port }, name: withoutZone(parsed.name) };
 }
 
 /** Returns the error for a peer RPC whose request or response was lost. */

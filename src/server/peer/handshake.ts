@@ -31,6 +31,10 @@ export interface Hello {
   readonly peerUrls: readonly string[];
   /** The origin of the caller's data. Undefined if the caller has not recorded an origin. */
   readonly origin?: string | undefined;
+  /** See {@link HandshakePolicy.createdMs}. */
+  readonly createdMs?: number | undefined;
+  /** Whether the sender has a record that the receiver has run before. */
+  readonly remembers?: boolean | undefined;
 }
 
 /** One run of a member. Copies of a data directory have the same member id, but different instance ids. */
@@ -43,7 +47,7 @@ export interface PeerProcess {
 }
 
 /** The identity that a member sends when it calls a peer, or accepts its stream. */
-export interface CallerIdentity {
+export interface CallerIdentity extends Pick<Hello, "origin" | "createdMs" | "remembers"> {
   readonly clusterId: bigint;
   readonly from: MemberId;
   /** 0 if the caller has only a URL. */
@@ -51,7 +55,6 @@ export interface CallerIdentity {
   /** The URLs in the membership. Earlier releases dial these without checking for a copy, so the configured URLs travel separately. */
   readonly peerUrls: readonly string[];
   readonly process?: Omit<PeerProcess, "id">;
-  readonly origin?: string | undefined;
 }
 
 const refusalKinds = ["protocol", "cluster", "origin", "removed", "target", "frame", "address", "duplicate"] as const;
@@ -71,6 +74,8 @@ export interface HandshakePolicy {
   readonly memberId: MemberId;
   readonly isRemoved: (id: MemberId) => boolean;
   readonly origin?: string | undefined;
+  /** Returns when the cluster was created, if known. Members that were emptied together create another cluster with the same ids. */
+  readonly createdMs?: (() => number | undefined) | undefined;
   /** Returns true if `id` is known not to be a member. Consulted only for a caller that sends no origin. */
   readonly isNonMember?: ((id: MemberId) => boolean) | undefined;
 }
@@ -85,6 +90,8 @@ const keys = {
   instance: "litecd-instance",
   configuredUrls: "litecd-configured-urls",
   origin: "litecd-origin",
+  created: "litecd-created",
+  remembers: "litecd-remembers",
   refusal: "litecd-refusal",
 } as const;
 
@@ -105,6 +112,8 @@ export function helloHeaders(greeting?: CallerIdentity): Record<string, string> 
             [keys.configuredUrls]: encodeUrls(greeting.process.urls),
           }),
           ...(greeting.origin === undefined ? {} : { [keys.origin]: greeting.origin }),
+          ...(greeting.createdMs === undefined ? {} : { [keys.created]: String(greeting.createdMs) }),
+          ...(greeting.remembers === true ? { [keys.remembers]: "1" } : {}),
         }),
   };
 }
@@ -120,6 +129,8 @@ export function readHello(headers: FieldMap): Hello {
     instance: headers[keys.instance] ?? "",
     peerUrls: decodeUrls(headers[keys.configuredUrls] ?? headers[keys.urls] ?? ""),
     origin: headers[keys.origin],
+    createdMs: /^\d{1,15}$/.test(headers[keys.created] ?? "") ? Number(headers[keys.created]) : undefined,
+    remembers: headers[keys.remembers] === "1",
   };
 }
 
@@ -159,7 +170,24 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
       reason: `member id mismatch: the caller expected ${to.toString(16)}, but reached ${gate.memberId.toString(16)}`,
     };
   }
-  return checkOrigin(from, hello.origin, gate);
+  return checkOrigin(from, hello.origin, gate) ?? checkCreation(from, hello.createdMs, gate);
+}
+
+/** Returns a refusal if the members belong to two clusters with the same ids. Their logs differ at equal indexes and terms. */
+function checkCreation(from: MemberId, theirs: number | undefined, gate: HandshakePolicy): Refusal | undefined {
+  const ours = gate.createdMs?.();
+  if (ours === undefined || theirs === undefined || theirs === ours) return undefined;
+  return {
+    kind: "origin",
+    reason:
+      `the cluster was created twice (${describeCreation(from, theirs)}, ${describeCreation(gate.memberId, ours)}), because a majority of the members ` +
+      "started without data. The earlier cluster has the earlier writes: save the later one's keys with 'litectl export', " +
+      "stop its members, and start a member of the earlier one with --force-new-cluster",
+  };
+}
+
+function describeCreation(member: MemberId, createdMs: number): string {
+  return `member ${member.toString(16)} at ${new Date(createdMs).toISOString()}`;
 }
 
 /**

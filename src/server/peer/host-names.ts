@@ -28,6 +28,17 @@ interface LastLookup {
   readonly durationMs: number;
 }
 
+/** Returns `URL#ADDRESS`, which is dialed at that IP address without a lookup. Returns nothing if the URL has no host name. */
+export function pinUrl(url: string, address: string): readonly string[] {
+  const host = /^https?:\/\/([^:[]+):/.exec(url)?.[1];
+  return host === undefined || isIP(host) !== 0 ? [] : [`${url}#${address}`];
+}
+
+/** The inverse of {@link pinUrl}. Returns any other URL unchanged. */
+export function unpinUrl(url: string): string {
+  return url.replace(/^(https?:.*)#.*/, "$1");
+}
+
 export class HostNames {
   private readonly lookup: (host: string) => Promise<HostAddresses>;
   private readonly clock: Clock;
@@ -48,7 +59,7 @@ export class HostNames {
   /** Returns an endpoint that connects without another lookup, or the reason why the name cannot be resolved. */
   async resolve<Endpoint extends NamedEndpoint>(endpoint: Endpoint): Promise<Endpoint | string> {
     const { address, name } = endpoint;
-    if ("path" in address || isIP(name) !== 0) return endpoint;
+    if ("path" in address || isIP(name) !== 0 || isIP(address.host) !== 0) return endpoint;
     const waitMs = this.last.get(name)?.addresses === undefined ? lookupMsMax : refreshMs;
     const problem = await new Promise<string | undefined>((resolve) => {
       const cancel = this.clock.after(waitMs, () => resolve(`no response within ${waitMs} ms`));

@@ -15,7 +15,7 @@ import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
 import { methods, openConnection, type PeerEndpoint } from "./client-connection.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
-import { type CallEnd, type PeerProcess, type Refusal, readProcess } from "./handshake.js";
+import { type CallEnd, type PeerProcess, type Refusal, readHello, readProcess } from "./handshake.js";
 import { hostNames } from "./host-names.js";
 import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 
@@ -38,6 +38,8 @@ export interface LaneEvents {
   /** Returns the reason for not using the process that has accepted a stream, if any. */
   refusal(process: PeerProcess, url: string): Refusal | undefined;
   up(process: PeerProcess, url: string): void;
+  /** The peer has a record that this member has run before. Called before the stream is used. */
+  remembered(): void;
   /** The stream broke. Messages in flight may be lost. The messages in `unsent` were never sent. */
   down(end: CallEnd, unsent: readonly Message[]): void;
   /** Dialing failed on every endpoint. */
@@ -198,6 +200,7 @@ export class Lane {
   /** Returns how long the stream lasted. */
   private async serve(stream: RaftStream): Promise<number> {
     const upSinceMs = this.options.clock.monotonicMs();
+    if (readHello(stream.call.responseHeaders).remembers === true) this.options.events.remembered();
     this.timeoutFactor = 1;
     this.stream = stream;
     this.inflightBytes = 0;

@@ -258,6 +258,7 @@ export class Link {
         logger.info("connected to peer", { member: this.id, urls: this.peerUrls });
         observer?.linked(this.id, "up");
       },
+      remembered: () => this.context.listener()?.rememberedBy(this.id),
       down: ({ code, message: reason }, unsent) => {
         this.upSinceMs.delete(name);
         if (this.upSinceMs.size === 0) addressBook.disconnected(this.id);

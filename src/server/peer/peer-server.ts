@@ -70,7 +70,7 @@ export class PeerServer {
       headerListBytesMax,
       concurrentStreamsMax: streamsPerConnectionMax,
       onRequest: (stream, { headers }) =>
-        this.dispatch(new IncomingCall(stream, headers, this.messageBytesMax(headers)), provenId),
+        this.dispatch(new IncomingCall(stream, headers, this.messageBytesMax(headers)), provenId, socket.remoteAddress),
       onClose: () => this.keepalive.forget(connection),
     });
     this.keepalive.watch(connection);
@@ -87,6 +87,10 @@ export class PeerServer {
     }
   }
 
+  hasStreamFrom(id: MemberId): boolean {
+    return [...this.streams.values()].includes(id);
+  }
+
   close(): void {
     this.keepalive.close();
   }
@@ -97,22 +101,23 @@ export class PeerServer {
     return isUnary ? Math.min(requestBytesMax, frameBytesMax) : frameBytesMax;
   }
 
-  private dispatch(call: IncomingCall, provenId: MemberId | undefined): void {
+  private dispatch(call: IncomingCall, provenId: MemberId | undefined, address: string | undefined): void {
     const path = call.headers[":path"];
     if (provenId !== undefined && (readHello(call.headers).from ?? provenId) !== provenId)
       this.refuse(call, { kind: "target", reason: `the caller has the key of member ${provenId.toString(16)}` });
-    else if (path === methods.raft.path) this.serveRaftStream(call);
+    else if (path === methods.raft.path) this.serveRaftStream(call, address);
     else if (path === methods.snapshot.path) void this.serveSnapshot(call);
     else if (path === methods.ask.path) void this.serveUnary(call);
     else call.finish({ code: Code.UNIMPLEMENTED, message: `unknown method ${path}` });
   }
 
-  private serveRaftStream(call: IncomingCall): void {
+  private serveRaftStream(call: IncomingCall, address: string | undefined): void {
     const from = this.admit(call);
     if (from === undefined) return;
+    if (this.options.listener() === undefined) return call.finish(notReady);
     this.streams.set(call, from);
     call.respond(this.options.headers(from));
-    this.options.addressBook.addCaller(readProcess(from, call.headers));
+    this.options.addressBook.addCaller(readProcess(from, call.headers), address);
     this.options.onStream(from);
     call.receive({
       onMessage: (bytes) => this.handleFrame(call, from, bytes),
@@ -148,7 +153,7 @@ export class PeerServer {
   private removeStream(call: IncomingCall): void {
     const from = this.streams.get(call);
     this.streams.delete(call);
-    if (from !== undefined && ![...this.streams.values()].includes(from)) this.options.addressBook.removeCaller(from);
+    if (from !== undefined && !this.hasStreamFrom(from)) this.options.addressBook.removeCaller(from);
   }
 
   private async serveSnapshot(call: IncomingCall): Promise<void> {
@@ -222,6 +227,7 @@ export class PeerServer {
     const refusal = this.check(call, hello);
     if (refusal === undefined) {
       this.lastRefusals.delete(callerKey(hello));
+      if (hello.remembers === true) this.options.listener()?.rememberedBy(hello.from ?? 0n);
       return hello.from;
     }
     this.logRefusal(hello, refusal);

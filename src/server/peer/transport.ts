@@ -72,7 +72,7 @@ class PeerTransport implements PeerNetwork {
   private cancelPing: () => void = () => undefined;
 
   constructor(options: PeerOptions) {
-    const { clusterId, memberId, origin, isNonMember, clock, random, electionMs, observer } = options;
+    const { clusterId, memberId, origin, createdMs, isNonMember, clock, random, electionMs, observer } = options;
     const { seedUrls = [] } = options;
     let isDuplicate = false;
     const onDuplicate = (reason: string): void => {
@@ -84,7 +84,7 @@ class PeerTransport implements PeerNetwork {
     this.pingMs = electionMs / pingsPerElection;
     this.lastPingMs = clock.monotonicMs();
     const isRemoved = (id: MemberId): boolean => this.isForgotten(id) || options.isRemoved(id);
-    const gate = { clusterId, memberId, origin, isRemoved, isNonMember };
+    const gate = { clusterId, memberId, origin, createdMs, isRemoved, isNonMember };
     const logger = options.logger.in("peer");
     const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
     this.instance = Buffer.from(random.bytes(8)).toString("hex");
@@ -191,6 +191,10 @@ class PeerTransport implements PeerNetwork {
     return hasMoved ? [{ id, urls, kind: "moved" }] : this.addressBook.problems();
   }
 
+  awaitsCaller(): boolean {
+    return [...this.links.values()].some((link) => link.isUp && !this.server.hasStreamFrom(link.id));
+  }
+
   async close(): Promise<void> {
     this.end.abort();
     this.cancelPing();
@@ -214,7 +218,8 @@ class PeerTransport implements PeerNetwork {
 
   private headers(to: MemberId): Record<string, string> {
     const { clusterId, memberId: from, origin, ownUrls } = this.options;
-    return helloHeaders({ clusterId, from, to, peerUrls: ownUrls(), process: this.process, origin });
+    const past = { origin, createdMs: this.options.createdMs?.(), remembers: this.listener?.hasRun(to) };
+    return helloHeaders({ clusterId, from, to, peerUrls: ownUrls(), process: this.process, ...past });
   }
 
   /** See {@link AddressBookOptions.requestView}. */

@@ -57,6 +57,8 @@ export interface PeerOptions {
   readonly isRemoved: (id: MemberId) => boolean;
   /** The origin of this member's data (origin.ts). Callers with a different origin are refused. */
   readonly origin?: string | undefined;
+  /** Returns when the cluster was created, if known. Callers with a different time are refused. */
+  readonly createdMs?: () => number | undefined;
   /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, even if the local state still lists them. */
   readonly forgotten?: ReadonlySet<MemberId>;
   /** Returns true if `id` is known not to be a member of this cluster. Consulted only for a caller that sends no origin. */
@@ -75,9 +77,11 @@ export interface PeerOptions {
 export interface PeerNetwork extends Peers {
   /** The listen URLs, with port 0 replaced by the port that the OS assigned. */
   readonly urls: readonly string[];
-  /** Sets the listener. While there is no listener, messages are dropped, and snapshots and unary RPCs are refused. */
+  /** Sets the listener. While there is no listener, all calls are refused. */
   attach(listener: PeerListener): void;
   addressProblems(): readonly AddressProblem[];
+  /** Whether a peer that this member reaches has no connection back, for example because its DNS cache has an old address. */
+  awaitsCaller(): boolean;
   /** Closes all links and stops listening. */
   close(): Promise<void>;
 }

@@ -335,13 +335,14 @@ export type Message = MessageHead &
  * The logs of two members show that acknowledged entries were lost, which only a failure outside Raft can cause. This member must stop.
  *
  * - "entries-lost": this member has lost entries that it had acknowledged.
+ * - "emptied": this member has run before, and has started again without any data.
  * - "ahead-of-leader": this member has committed entries that the leader lacks.
  * - "behind-follower": this member is such a leader.
  */
 export class EntriesLost extends Error {
   override readonly name = "EntriesLost";
   readonly reason = "entriesLost";
-  readonly kind: "entries-lost" | "ahead-of-leader" | "behind-follower";
+  readonly kind: "entries-lost" | "emptied" | "ahead-of-leader" | "behind-follower";
 
   constructor(kind: EntriesLost["kind"], evidence: string) {
     super(evidence);

@@ -1,6 +1,10 @@
 /**
- * Reports of lost log entries. A member that has lost acknowledged entries, or has entries that the leader lacks, stops, so it cannot show the cause to a client. It reports the
- * loss to its peers first, which export it as a metric. The reports are diagnostics only, and are not persisted.
+ * Reports of lost log entries. A member that has lost acknowledged entries, or has entries that the leader lacks, stops, so it cannot show
+ * the cause to a client. It reports the loss to its peers first, which export it as a metric. The reports are diagnostics only, and are not
+ * persisted.
+ *
+ * A member that has lost its whole disk looks like one that starts for the first time. But a member publishes its name only once its log
+ * has a durable entry. If its log is empty although a peer has its publication, the log was therefore lost.
  */
 import type { ClusterViewQuestion } from "../../../proto/gen/internal/peer.js";
 import { WireError } from "../../../proto/status.js";
@@ -8,18 +12,21 @@ import { pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { EntriesLost, MemberId } from "../raft/types.js";
+import { EntriesLost, type MemberId } from "../raft/types.js";
+import { decodeCommand } from "../state/command-codec.js";
 import type { StateReader } from "../state/types.js";
 import type { Peers } from "./types.js";
 
 /** The longest time for which a member tries to reach its peers. It has usually just started, so its links may not be up yet. */
 const reportWithinMs = 2000;
 const retryMs = 50;
+/** The index that stands for the bootstrap, which an initial member writes by itself. */
+const bootstrapIndex = 1;
 
 interface LostEntriesOptions {
   readonly memberId: MemberId;
-  readonly core: Pick<RaftCore, "membership" | "leader">;
-  readonly state: Pick<StateReader, "isRemoved">;
+  readonly core: Pick<RaftCore, "membership" | "leader" | "appliedIndex" | "stableIndex" | "lastIndex" | "entries">;
+  readonly state: Pick<StateReader, "isRemoved" | "members">;
   readonly peers: Pick<Peers, "ask">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -34,6 +41,7 @@ export interface LossReport {
 export class LostEntries {
   private readonly options: LostEntriesOptions;
   private readonly reports = new Map<MemberId, { readonly lostBy: LossReport["lostBy"]; readonly atMs: number }>();
+  private isReporting = false;
 
   constructor(options: LostEntriesOptions) {
     this.options = options;
@@ -42,6 +50,25 @@ export class LostEntries {
   /** The peers that have reported lost entries, and have neither been removed nor returned. */
   members(): readonly LossReport[] {
     return [...this.reports].flatMap(([id, { lostBy }]) => (this.options.state.isRemoved(id) ? [] : { id, lostBy }));
+  }
+
+  /** Whether a peer has published itself. After a crash, the publication may be only in the log. */
+  hasRun(id: MemberId): boolean {
+    const { core, state } = this.options;
+    const member = state.members().find((known) => known.id === id);
+    if (member === undefined || member.clientUrls.length > 0) return member !== undefined;
+    const unapplied =
+      core.appliedIndex < core.lastIndex ? core.entries({ from: core.appliedIndex + 1, to: core.lastIndex }) : [];
+    return unapplied.some(({ kind, data }) => {
+      const body = kind === "command" ? decodeCommand(data).body : undefined;
+      return body?.$case === "memberPublish" && body.value.id === id;
+    });
+  }
+
+  /** Returns this member's loss, if it has one and has not reported it yet, given that `witness` has its publication. */
+  lossShownBy(witness: MemberId): EntriesLost | undefined {
+    if (this.options.core.stableIndex > bootstrapIndex || this.isReporting) return undefined;
+    return new EntriesLost("emptied", `reported by member ${witness.toString(16)}`);
   }
 
   receive(id: MemberId, { entriesLost, aheadOfLeader }: ClusterViewQuestion): void {
@@ -63,8 +90,9 @@ export class LostEntries {
 
   /** Reports this member's loss to every peer that responds in time. */
   async reportOwn({ kind }: EntriesLost): Promise<void> {
+    this.isReporting = true;
     if (kind === "behind-follower") return;
-    const value = kind === "entries-lost" ? { entriesLost: true } : { aheadOfLeader: true };
+    const value = kind === "ahead-of-leader" ? { aheadOfLeader: true } : { entriesLost: true };
     const { core, memberId, clock } = this.options;
     const { voters, learners } = core.membership;
     // The configuration is as old as the disk, so it may lack the leader.

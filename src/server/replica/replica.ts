@@ -314,6 +314,8 @@ export class LocalReplica implements Replica {
       },
       refused: (id) => components.peerDown.refused(id),
       removed: () => components.removal.reportedByPeer(),
+      hasRun: (id) => components.lostEntries.hasRun(id),
+      rememberedBy: (id) => this.entriesLost(components.lostEntries.lossShownBy(id)),
       receiveSnapshot: (head) => components.receiver.receive(head),
       handleRequest: (from, request) => components.peerRequests.reply(from, request),
     };
@@ -463,8 +465,10 @@ export class LocalReplica implements Replica {
     });
   }
 
-  /** The driver has already stopped, so this member neither votes nor acknowledges while it reports the loss. */
-  private entriesLost(loss: EntriesLost): void {
+  /** Stops the driver first, so that this member neither votes nor acknowledges while it reports the loss. */
+  private entriesLost(loss: EntriesLost | undefined): void {
+    if (loss === undefined) return;
+    this.driver.stop();
     const failure = this.options.recordLostEntries?.(loss) ?? loss;
     const stop = (): void => this.fatal(failure);
     this.components.lostEntries.reportOwn(loss).then(stop, stop);

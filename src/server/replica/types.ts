@@ -254,6 +254,10 @@ export interface PeerListener {
   refused(id: MemberId): void;
   /** A peer reported that this member was removed from the cluster. May be called more than once. */
   removed(): void;
+  /** Whether this member has a record that the peer has run before. The handshake passes that to the peer's `rememberedBy`. */
+  hasRun(id: MemberId): boolean;
+  /** A peer has a record that this member has run before. Must be called before any message or snapshot passes between the two. */
+  rememberedBy(id: MemberId): void;
   /** Starts receiving a snapshot. To refuse the snapshot, throw an error; its message is sent to the peer. */
   receiveSnapshot(head: SnapshotHead): SnapshotSink;
   /**

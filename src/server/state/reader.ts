@@ -237,6 +237,10 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.meta.text("trust"));
   }
 
+  createdMs(): number | undefined {
+    return this.#store.read(() => this.#store.tables.meta.number("created_ms"));
+  }
+
   reliableSeconds(): number {
     return this.#store.read(() => this.#store.tables.meta.number("time_sure") ?? 0);
   }

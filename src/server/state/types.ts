@@ -335,6 +335,8 @@ export interface StateReader {
   trustVersion(): number;
   /** The CAs, join tokens and client certificates of a cluster created with `litecd init`, as JSON; otherwise undefined. */
   trustDocument(): string | undefined;
+  /** The time of the cluster's first time mark, in Unix ms. Undefined before that mark, or if an earlier release applied it. */
+  createdMs(): number | undefined;
   /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
   reliableSeconds(): number;
   /**

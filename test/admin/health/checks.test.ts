@@ -144,7 +144,7 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ]),
     [
       "critical member-rolled-back: m3 has lost log entries that it had acknowledged, and refuses to start. " +
-        "Its disk was probably restored from an older copy",
+        "Its disk was probably emptied, or restored from an older copy",
     ],
   ],
   [

@@ -31,10 +31,10 @@ function setUp(knownName: string | undefined, failures = 0) {
   return { calls, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
 }
 
-it("proposes its name, and retries until the proposal succeeds", async () => {
+it("proposes its name only after a read has given it a durable entry, and retries until the proposal succeeds", async () => {
   const member = setUp("", 2);
   await member.publish();
-  expect(member.calls).toEqual(Array.from({ length: 3 }, () => 'memberPublish "one"'));
+  expect(member.calls).toEqual(["read", "read", "read", 'memberPublish "one"']);
 });
 
 it("only checks for a quorum if it has already been published", async () => {

@@ -30,6 +30,8 @@ export class RecordingListener implements PeerListener {
   readonly unsentProposals: ForwardedProposal[] = [];
   readonly refusals: MemberId[] = [];
   removedCount = 0;
+  readonly remembers = new Set<MemberId>();
+  readonly witnesses = new Set<MemberId>();
   readonly requests: { readonly from: MemberId | undefined; readonly request: Question }[] = [];
   sink: (head: SnapshotHead) => SnapshotSink = () => {
     throw new Error("unexpected snapshot");
@@ -54,6 +56,14 @@ export class RecordingListener implements PeerListener {
 
   removed(): void {
     this.removedCount += 1;
+  }
+
+  hasRun(id: MemberId): boolean {
+    return this.remembers.has(id);
+  }
+
+  rememberedBy(id: MemberId): void {
+    this.witnesses.add(id);
   }
 
   receiveSnapshot(head: SnapshotHead): SnapshotSink {

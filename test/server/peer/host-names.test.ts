@@ -2,12 +2,13 @@
 import dns from "node:dns";
 import { setImmediate } from "node:timers/promises";
 import { afterEach, describe, expect, it, vi } from "vitest";
+import { ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { createPeerUrlRequester, parsePeerUrl } from "../../../src/server/peer/client-connection.js";
 import { HostNames } from "../../../src/server/peer/host-names.js";
 import { defaultDialer } from "../../../src/serving/tls/setup.js";
-import { startTestPeer } from "./harness.js";
+import { clusterId, startTestPeer } from "./harness.js";
 
 const loopback = [{ address: "127.0.0.1", family: 4 }];
 const endpoint = parsePeerUrl("http://m1.test:2380");
@@ -65,4 +66,23 @@ it("does not count a lookup against the timeouts of a link or a request", async 
   expect(lookup).toHaveBeenCalledOnce();
   await expect(response).resolves.toBeDefined();
   await expect.poll(() => a.transport.connectedSinceMs(2n)).toBeDefined();
+});
+
+it.each([
+  ["its previous address", () => Promise.resolve([{ address: "127.0.0.2", family: 4 }])],
+  ["no address", () => failure("ENOTFOUND")],
+])("dials a peer where it has called from while DNS returns %s", async (_, lookup) => {
+  vi.spyOn(dns.promises, "lookup").mockImplementation(lookup as never);
+  await using a = await startTestPeer(1n);
+  await using b = await startTestPeer(2n);
+  const url = b.url.replace("127.0.0.1", "cached.test");
+  b.advertise(url);
+  a.transport.setMembers([{ id: 2n, peerUrls: [url] }]);
+  const value = ClusterViewAnswer.fromPartial({ clusterId });
+  b.listener.reply = () => Promise.resolve({ kind: { $case: "clusterView", value } });
+  b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
+  await expect.poll(() => b.transport.awaitsCaller(), { interval: 5 }).toBe(true);
+  await expect.poll(() => a.transport.connectedSinceMs(2n), { timeout: 30_000 }).toBeDefined();
+  expect(b.transport.awaitsCaller()).toBe(false);
+  expect(a.transport.addressProblems()).toEqual([]);
 });

@@ -125,17 +125,27 @@ describe("messages", () => {
     expect(Buffer.compare(delivered?.data ?? Buffer.alloc(0), sent?.data ?? Buffer.alloc(0))).toBe(0);
   });
 
-  it("are delivered once a listener is attached, without reconnecting", async () => {
-    await using a = await startTestPeer(1n, { electionMs: 2_000 });
-    await using b = await startTestPeer(2n, { listener: undefined as never, electionMs: 2_000 });
+  it("are delivered once a listener is attached, which the handshake needs", async () => {
+    await using a = await startTestPeer(1n);
+    await using b = await startTestPeer(2n, { listener: undefined as never });
     linkAll([a, b]);
-    await connected(a, b);
-    a.transport.send([heartbeat(1n, 2n, 1)]);
-    const before = b.transport.connectedSinceMs(1n);
+    await expect.poll(() => a.lines.join(), polling).toContain("this member is not ready");
     b.transport.attach(b.listener);
+    await connected(a, b);
     a.transport.send([heartbeat(1n, 2n, 2)]);
     await expect.poll(() => rounds(b).at(-1), polling).toBe(2);
-    expect(b.transport.connectedSinceMs(1n)).toBe(before);
+  });
+
+  it.each(["dials", "is dialed"])("follow the report that a peer remembers a member which %s", async (role) => {
+    await using a = await startTestPeer(1n);
+    await using b = await startTestPeer(2n);
+    b.listener.remembers.add(1n);
+    const [caller, callee] = role === "dials" ? [a, b] : [b, a];
+    // The callee cannot call back.
+    caller.advertise("http://127.0.0.1:1");
+    caller.transport.setMembers([{ id: callee.id, peerUrls: [callee.url] }]);
+    await expect.poll(() => [...a.listener.witnesses], polling).toEqual([2n]);
+    expect([...b.listener.witnesses]).toEqual([]);
   });
 
   it("cannot be sent on behalf of another member", async () => {

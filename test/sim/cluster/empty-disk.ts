@@ -1,6 +1,7 @@
 /**
  * Restarts a member on an empty disk with its old flags, as an unsuspecting operator would. The member has lost its votes and acknowledged
- * entries, so it must refuse to start if any peer reports that it has run before.
+ * entries, so it must refuse to start if any peer reports that it has run before. If no peer responds then, the member must stop as soon as
+ * it meets one. Every run also checks the converse: a member that stops at its first start is a violation.
  */
 import type { Answer } from "../../../proto/gen/internal/peer.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
@@ -13,7 +14,7 @@ import { name } from "../checks/raft-checks.js";
 import { SimProcess } from "../world/process.js";
 import { Violation } from "../world/world.js";
 import { clusterToken } from "./cluster.js";
-import type { SimMember } from "./member.js";
+import type { MemberState, SimMember } from "./member.js";
 
 /** `unheard`: the bootstrap went ahead, which is correct only if no peer reported that the member has run before. */
 export type EmptyStart = "refused" | "unheard";
@@ -56,6 +57,26 @@ export async function startWithEmptyDisk(member: SimMember, known: readonly Memb
   if (outcome === "unheard" && remembered)
     throw new Violation("empty disk", `${name(id)} lost its data but would have bootstrapped again`);
   return outcome;
+}
+
+/** Longer than a member needs to report the loss and stop. */
+const noticeMs = 15_000;
+
+/** Runs a founder whose bootstrap reached no peer. Every other member must know that it has run before. */
+export async function runWithEmptyDisk(member: SimMember): Promise<void> {
+  const { id, shared } = member;
+  const { world, network } = shared;
+  // A real connection does not outlive its process, so nothing arrives without a handshake. The heartbeats of a leader that has this
+  // member's acknowledgements would show the loss too.
+  member.receives = ({ from, kind }) => kind !== "heartbeat" && network.hasGreeted(from, id);
+  member.state = "down";
+  member.start();
+  for (const endMs = world.nowMs + noticeMs; world.nowMs < endMs && member.parts !== undefined; await world.sleep(20)) {
+    const { term, lastIndex } = member.parts.core;
+    if (term > 1 || lastIndex > 1) throw new Violation("empty disk", `${name(id)} lost its data but takes part again`);
+  }
+  if (String(member.lastFailure).includes("has already been bootstrapped")) world.tally("emptied member stopped");
+  if ((member.state as MemberState) !== "removed") member.wipe();
 }
 
 function createConfig({ id, bootstrapKind }: SimMember, known: readonly Member[]): ServerConfig {

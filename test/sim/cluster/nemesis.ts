@@ -8,7 +8,7 @@ import { healthyLink } from "../world/network.js";
 import type { RandomStream } from "../world/random.js";
 import type { World } from "../world/world.js";
 import type { SimCluster } from "./cluster.js";
-import { startWithEmptyDisk } from "./empty-disk.js";
+import { runWithEmptyDisk, startWithEmptyDisk } from "./empty-disk.js";
 import type { SimMember } from "./member.js";
 import type { Operator } from "./operator.js";
 import { renumber } from "./renumber.js";
@@ -384,7 +384,10 @@ export class Nemesis {
     if (member === undefined || !wasThere || member.damaged || !this.mayLose(member.id, "damaged")) return;
     // A member's id is derived from its first URL, so with another URL it would bootstrap an unrelated cluster.
     if (this.cluster.shared.network.addresses.hasMoved(member.id)) return;
+    const others = this.cluster.members.filter((other) => other !== member && other.state !== "removed");
+    const isRemembered = others.every((other) => other.parts?.listener.hasRun(member.id) === true);
     member.wipe();
+    if (isRemembered && member.bootstrapKind === "initial") return runWithEmptyDisk(member);
     for (let tries = 0; tries < 10 && !this.stopped; tries += 1) {
       await this.world.sleep(this.random.around(1000));
       if ((await startWithEmptyDisk(member, known)) === "refused") return;

@@ -91,7 +91,7 @@ export class SimLinks {
     const { at, process, onConnected } = this.options;
     const to = at(url);
     if (!process.alive || !this.reaches(to) || to.identity.id !== id || !this.isAcceptedBy(to)) return;
-    to.book.addCaller(this.identity);
+    to.book.addCaller(this.identity, this.identity.urls.includes(this.options.url) ? undefined : this.options.url);
     if (this.book.refusal(to.identity, url) !== undefined) return;
     this.links.set(id, { to, url, respondedMs: process.clock.monotonicMs() });
     this.book.connected(to.identity, url);

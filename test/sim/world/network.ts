@@ -54,6 +54,8 @@ export interface Endpoint {
   knowsRemoved: (id: MemberId) => boolean;
   /** Members that have connected to this process and announced their address. */
   readonly callers: Set<MemberId>;
+  /** The processes of peers that this process has completed the handshake with. */
+  readonly greeted: Set<SimProcess>;
   /** Whether the host is up, so that connections to a stopped member are refused instead of timing out. */
   hostUp: boolean;
 }
@@ -94,7 +96,7 @@ export class Network {
     let endpoint = this.endpoints.get(id);
     if (endpoint === undefined) {
       const detached = { process: undefined, listener: undefined, knowsRemoved: () => false };
-      endpoint = { id, ...detached, callers: new Set(), hostUp: true };
+      endpoint = { id, ...detached, callers: new Set(), greeted: new Set(), hostUp: true };
       this.endpoints.set(id, endpoint);
     }
     return endpoint;
@@ -112,6 +114,7 @@ export class Network {
     endpoint.process = undefined;
     endpoint.listener = undefined;
     endpoint.callers.clear();
+    endpoint.greeted.clear();
     for (const other of this.endpoints.values()) other.callers.delete(id);
     this.touch(id);
     if (!endpoint.hostUp) return;
@@ -258,6 +261,7 @@ export class Network {
       if (target.hostUp) this.reportRefused(from, to);
       return;
     }
+    this.shakeHands(from, target);
     for (const message of messages) this.world.note(message.kind, message.term, Number(to & 0xffffn));
     // Round-trip through the production encoding, so that fields that frames do not carry are lost here too.
     const arrived = decodeFrame(encodeFrame({ to, messages, pingMs: 0 }), from.id).messages;
@@ -265,6 +269,19 @@ export class Network {
       if (!target.callers.has(from.id) && !target.knowsRemoved(from.id)) target.callers.add(from.id);
       listener.messages(arrived);
     }, `peer ${from.id}`);
+  }
+
+  /** Whether the running processes of two members have completed the handshake. */
+  hasGreeted(from: MemberId, to: MemberId): boolean {
+    const { process } = this.endpoint(from);
+    return process !== undefined && this.endpoint(to).greeted.has(process);
+  }
+
+  /** The part of the handshake in which the sender reports whether it remembers the receiver. It precedes the sender's first message. */
+  private shakeHands(from: Endpoint, { id, listener, process, greeted }: Endpoint): void {
+    if (from.process === undefined || greeted.has(from.process)) return;
+    greeted.add(from.process);
+    if (from.listener?.hasRun(id) === true) process?.run(() => listener?.rememberedBy(from.id), `peer ${from.id}`);
   }
 
   /** Simulates periodic reconnects, through which a removed member learns of its removal even if it sends no messages. */
@@ -340,7 +357,11 @@ export class Network {
     const { from, to } = route;
     this.world.note("snapshot", snapshot.index, Number(to & 0xffffn));
     const { content, ...head } = snapshot;
-    const sink = await this.remote(route, (listener) => listener.receiveSnapshot(head), 5000);
+    const receive = (listener: PeerListener) => {
+      this.shakeHands(this.endpoint(from), this.endpoint(to));
+      return listener.receiveSnapshot(head);
+    };
+    const sink = await this.remote(route, receive, 5000);
     try {
       for (let at = 0; at < head.sizeBytes; at += chunkBytes) {
         const buffer = new Uint8Array(chunkBytes);

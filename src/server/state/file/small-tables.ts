@@ -23,6 +23,8 @@ export type MetaNumber =
   | "auth_revision"
   | "auth_version"
   | "trust_version"
+  /** The time of the cluster's first time mark, in Unix ms. */
+  | "created_ms"
   /** The timestamp for new revisions, in Unix seconds; 0 if unknown. */
   | "time"
   /** The latest timestamp that came from a reliable clock, in Unix seconds. */

@@ -98,9 +98,12 @@ export class TimestampRecorder {
     }
     this.#spans.mark(store, revision, span);
     if (this.#waitingFrom > 0) this.#spans.backfill(store, this.#waitingFrom);
+    const markMs = unpackSpan(span)?.startMs ?? clockSeconds * 1000;
+    // Earlier releases do not store this time, so it is not part of any hash.
+    if (revision === 1 && this.#reliableSeconds === 0 && !isDoubtful) store.tables.meta.putNumber("created_ms", markMs);
     this.#set(store, clockState);
     if (this.#hasOpenGap && !isDoubtful) {
-      closeGap(store.tables.meta, unpackSpan(span)?.startMs ?? clockSeconds * 1000);
+      closeGap(store.tables.meta, markMs);
       this.#hasOpenGap = false;
     }
   }

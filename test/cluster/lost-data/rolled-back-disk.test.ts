@@ -2,9 +2,9 @@
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { type RawClient, rawClient } from "../support/clients/raw-client.js";
-import { Cluster, quickTicks } from "../support/cluster.js";
-import { litecd, type Member } from "../support/member.js";
+import { type RawClient, rawClient } from "../../support/clients/raw-client.js";
+import { Cluster, quickTicks } from "../../support/cluster.js";
+import { litecd, type Member } from "../../support/member.js";
 
 const key = Buffer.from("k");
 
