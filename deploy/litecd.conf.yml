@@ -71,7 +71,7 @@
 #cipher-suites: []  # Allowed TLS cipher suites, using Go's names.
 #tls-min-version: "TLS1.2"  # Minimum TLS version: TLS1.2 or TLS1.3.
 #tls-max-version: ""  # Maximum TLS version: TLS1.2 or TLS1.3.
-#cors: "*"  # Origins allowed by CORS; * allows all.
+#cors: ""  # Origins whose web pages may send requests and open WebSockets; * allows all.
 #host-whitelist: "*"  # Host names allowed in plaintext HTTP requests; * allows all.
 #client-transport-security:
 #  cert-file: ""  # TLS certificate file for the client URLs.

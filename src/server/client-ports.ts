@@ -5,7 +5,8 @@ import type { FileReserve } from "../runtime/file-descriptor-reserve.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Accounts } from "../serving/grpc/accounts.js";
 import { createRpcServer, type RpcServer } from "../serving/grpc/server.js";
-import { type AccessRules, createHttpHandler, type HttpHandlerOptions } from "../serving/http/handler.js";
+import type { AccessRules } from "../serving/http/access.js";
+import { createHttpHandler, type HttpHandlerOptions } from "../serving/http/handler.js";
 import type { HttpHealth } from "../serving/http/health-checks.js";
 import { createHttpServer, type Http2Request, serveOverHttp2 } from "../serving/http/server.js";
 import { clientRequests, openListeners } from "../serving/listen/listen.js";
@@ -139,8 +140,8 @@ function createGateway(rpc: RpcServer, { config, logger, member }: ClientPortsOp
   });
 }
 
-function accessRules({ corsOrigins, hostWhitelist }: ServerConfig): AccessRules {
-  return { corsOrigins, hostWhitelist };
+function accessRules({ corsOrigins, hostWhitelist, advertiseClientUrls }: ServerConfig): AccessRules {
+  return { corsOrigins, hostWhitelist, ownUrls: advertiseClientUrls };
 }
 
 function httpOptions(

@@ -195,15 +195,6 @@ memberConformance("HTTP methods and paths", (test) => {
     });
   }
 
-  test("every response has CORS headers that allow any origin", async (t) => {
-    for (const path of ["/version", "/health", "/nope", "/metrics"]) {
-      const { headers } = await get(t, path);
-      expect(headers["access-control-allow-origin"]).toBe("*");
-      expect(headers["access-control-allow-methods"]).toBe("POST, GET, OPTIONS, PUT, DELETE");
-      expect(headers["access-control-allow-headers"]).toBe("accept, content-type, authorization");
-    }
-  });
-
   for (const path of ["/version", "/health", "/nope"]) {
     test(`OPTIONS ${path} is 200 and empty`, async (t) => {
       const { status, body } = await http(t, "OPTIONS", path);
@@ -303,10 +294,25 @@ memberConformance("HTTP access", (test) => {
   );
 
   test(
+    "cors: with *, every response has CORS headers that allow any origin",
+    async (t) => {
+      for (const path of ["/version", "/health", "/nope", "/metrics"]) {
+        const { headers } = await get(t, path);
+        expect(headers["access-control-allow-origin"]).toBe("*");
+        expect(headers["access-control-allow-methods"]).toBe("POST, GET, OPTIONS, PUT, DELETE");
+        expect(headers["access-control-allow-headers"]).toBe("accept, content-type, authorization");
+      }
+    },
+    { fresh: { cors: "*" } },
+  );
+
+  test(
     "cors: other origins are not allowed",
     async (t) => {
       const reply = await http(t, "GET", "/health", { headers: { origin: "http://evil.example:80" } });
-      expect([reply.status, reply.headers["access-control-allow-origin"]]).toEqual([200, undefined]);
+      // etcd only hides the response from the page, which can therefore still write.
+      const status = t.target.isEtcd35 ? 200 : 403;
+      expect([reply.status, reply.headers["access-control-allow-origin"]]).toEqual([status, undefined]);
     },
     { fresh: { cors: "http://good.example:80" } },
   );

@@ -288,7 +288,7 @@ export interface ServerConfig {
 
   /** Whether to serve the JSON gateway at `/v3/…` on the HTTP client URLs. Default: true. */
   readonly jsonGateway: boolean;
-  /** Origins allowed by CORS. Default: `*` (all). */
+  /** Origins whose web pages may send requests and open WebSockets. `*` allows all. Default: none. */
   readonly corsOrigins: readonly string[];
   /** Host names allowed in plaintext HTTP requests. Default: `*` (all). */
   readonly hostWhitelist: readonly string[];

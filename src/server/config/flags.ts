@@ -163,7 +163,7 @@ const security = {
   "cipher-suites": list("", "Allowed TLS cipher suites, using Go's names."),
   "tls-min-version": lateChoice(["TLS1.2", "TLS1.3"], "Minimum TLS version: TLS1.2 or TLS1.3."),
   "tls-max-version": lateChoice(["", "TLS1.2", "TLS1.3"], "Maximum TLS version: TLS1.2 or TLS1.3."),
-  cors: origins("*", "Origins allowed by CORS; * allows all."),
+  cors: origins("", "Origins whose web pages may send requests and open WebSockets; * allows all."),
   "host-whitelist": hosts("*", "Host names allowed in plaintext HTTP requests; * allows all."),
 } as const;
 

@@ -3,7 +3,7 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:ht
 import type { Socket } from "node:net";
 import { errorCode } from "../../base/error-values.js";
 import type { Logger } from "../../runtime/logger.js";
-import { type AccessRules, checkWebSocketAccess } from "../../serving/http/handler.js";
+import { type AccessRules, checkAccess } from "../../serving/http/access.js";
 import { errorReply, type Reply, send } from "../../serving/http/reply.js";
 import type { Upgrades } from "../../serving/http/server.js";
 import type { Gateway, GatewayOptions } from "./gateway.js";
@@ -46,7 +46,7 @@ export class LazyGateway implements Upgrades {
     const path = getGatewayPath(request) ?? "";
     socket.on("error", () => socket.destroy());
     const { access, hasCertificateName } = this.options;
-    const refusal = hasCertificateName(request) ? errorReply(400, nameIgnored) : checkWebSocketAccess(access, request);
+    const refusal = hasCertificateName(request) ? errorReply(400, nameIgnored) : checkAccess(access, request);
     if (refusal === undefined) void this.serveSocket(request, socket, head, path);
     else refuse(socket, refusal);
   }

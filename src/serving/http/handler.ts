@@ -1,11 +1,11 @@
-/** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /debug/) and their host and CORS checks. */
+/** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /debug/). */
 
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
-import { isEncrypted } from "../../base/net/sockets.js";
 import { litecdCommit, litecdVersion } from "../../base/versions.js";
 import type { Logger } from "../../runtime/logger.js";
 import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metrics } from "../metrics/definitions.js";
+import { type AccessRules, applyAccessRules, checkOrigin } from "./access.js";
 import {
   type Check,
   type CheckKind,
@@ -35,8 +35,8 @@ export interface HttpHandlerOptions {
    */
   readonly gateway?: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
   /**
-   * Which endpoints to serve. "metrics" is for `--listen-metrics-urls`: it serves only the metrics and health endpoints, without access
-   * rules.
+   * Which endpoints to serve. "metrics" is for `--listen-metrics-urls`: it serves only the metrics and health endpoints, for any Host and
+   * without CORS headers.
    */
   readonly paths: "all" | "metrics";
   /** Whether to serve profiles. Applies only if `paths` is "all". */
@@ -66,7 +66,7 @@ export function createHttpHandler(options: HttpHandlerOptions): RequestListener 
   };
 }
 
-/** Returns a request listener that serves only the given endpoints and applies no access rules. */
+/** Returns a request listener that serves only the given endpoints and refuses the requests of web pages. */
 export function serveEndpoints(endpoints: ReadonlyMap<string, Endpoint>, logger: Logger): RequestListener {
   const options = { logger, paths: "metrics", access: { corsOrigins: [], hostWhitelist: [] } } as const;
   return (request, response) => void handleRequest({ endpoints, options }, request, response);
@@ -81,7 +81,8 @@ async function handleRequest({ endpoints, options }: Routing, request: IncomingM
   const disconnected = new AbortController();
   response.once("close", () => disconnected.abort());
   try {
-    const refusal = options.paths === "all" ? applyAccessRules(options.access, request, response) : undefined;
+    const { paths, access } = options;
+    const refusal = paths === "all" ? applyAccessRules(access, request, response) : checkOrigin(access, request);
     if (refusal === undefined && options.gateway?.(request, response) === true) return;
     const reply = refusal ?? (await route(endpoints, parseRequest(request, disconnected.signal)));
     if (!response.destroyed) send(response, reply);
@@ -190,71 +191,6 @@ async function checkReply(
   return textReply(`${request.query.has("verbose") ? lines.join("") : ""}ok\n`, {
     "X-Content-Type-Options": "nosniff",
   });
-}
-
-/** Access rules based on the request's Host header and, for browsers, its Origin. */
-export interface AccessRules {
-  /** Origins allowed by CORS. An empty list or `*` allows all. */
-  readonly corsOrigins: readonly string[];
-  /**
-   * Host names allowed in plaintext requests. An empty list or `*` allows all. The list prevents DNS rebinding attacks. In such an attack,
-   * a website points its own host name at this server to bypass the browser's same-origin policy.
-   */
-  readonly hostWhitelist: readonly string[];
-}
-
-function allowsAll(list: readonly string[]): boolean {
-  return list.length === 0 || list.includes("*");
-}
-
-/**
- * Applies the access rules and sets the CORS headers. Returns the reply to send if the host is not allowed or the method is OPTIONS.
- * Returns undefined if the request may proceed.
- */
-export function applyAccessRules(
-  rules: AccessRules,
-  request: IncomingMessage,
-  response: ServerResponse,
-): Reply | undefined {
-  const refusal = checkHost(rules, request);
-  if (refusal !== undefined) return refusal;
-  const origin = allowedOrigin(rules.corsOrigins, request.headers.origin);
-  if (origin !== undefined) {
-    response.setHeader("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE");
-    response.setHeader("Access-Control-Allow-Origin", origin);
-    response.setHeader("Access-Control-Allow-Headers", "accept, content-type, authorization");
-  }
-  return request.method === "OPTIONS" ? { httpStatus: 200, body: "" } : undefined;
-}
-
-/**
- * Returns the error reply for a disallowed WebSocket, or undefined. Browsers do not apply CORS to WebSockets, so the server must check the
- * Origin header itself.
- */
-export function checkWebSocketAccess(rules: AccessRules, request: IncomingMessage): Reply | undefined {
-  const { origin } = request.headers;
-  const refusal = checkHost(rules, request);
-  if (refusal !== undefined || origin === undefined || allowedOrigin(rules.corsOrigins, origin) !== undefined)
-    return refusal;
-  return errorReply(403, `origin ${JSON.stringify(origin)} is not allowed: add it to --cors`);
-}
-
-function checkHost({ hostWhitelist }: AccessRules, request: IncomingMessage): Reply | undefined {
-  const host = hostname(request.headers.host ?? "");
-  // With TLS, the browser has already verified the host name against the certificate.
-  if (isEncrypted(request.socket) || allowsAll(hostWhitelist) || hostWhitelist.includes(host)) return undefined;
-  const why = `host ${JSON.stringify(host)} is not allowed over plaintext HTTP`;
-  return errorReply(421, `${why}: use https, or add the host to --host-whitelist`);
-}
-
-function allowedOrigin(origins: readonly string[], requested: string | undefined): string | undefined {
-  if (allowsAll(origins)) return "*";
-  return requested !== undefined && origins.includes(requested) ? requested : undefined;
-}
-
-/** Returns the host in a Host header, without the port or IPv6 brackets. */
-function hostname(host: string): string {
-  return /^\[([^\]]*)\](?::\d+)?$/.exec(host)?.[1] ?? host.replace(/:\d+$/, "");
 }
 
 /** Returns the endpoints enabled by `--enable-pprof`. */

@@ -196,15 +196,15 @@ describe("origins", () => {
   it.each([
     "https://a.example.evil.example",
     "https://evil-a.example",
-    "http://a.example",
+    "http://a.example:8080",
     "HTTPS://A.EXAMPLE",
     "null",
-  ])("that are not allowed get no CORS headers: %s", async (origin) => {
+  ])("that are not allowed are refused, without CORS headers: %s", async (origin) => {
     for (const method of ["GET", "OPTIONS"]) {
       const received = await new RawClient(
         `${method} /version HTTP/1.1\r\n${host}Origin: ${origin}\r\nConnection: close\r\n\r\n`,
       ).closed;
-      expect(received).toMatch(/^HTTP\/1\.1 200 /);
+      expect(received).toMatch(/^HTTP\/1\.1 403 /);
       expect(received.toLowerCase()).not.toContain("access-control");
     }
   });

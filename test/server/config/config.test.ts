@@ -43,7 +43,7 @@ describe("the config", () => {
       autoCompaction: { kind: "off" },
       corruptCheckIntervalMs: 0,
       watchProgressNotifyIntervalMs: 600_000,
-      corsOrigins: ["*"],
+      corsOrigins: [],
       log: { level: "info", format: "json", outputs: [{ kind: "stderr" }] },
     });
   });

@@ -310,7 +310,7 @@ describe("other paths and methods", () => {
 });
 
 describe("metrics URLs", () => {
-  it("serve only metrics and health checks, without access rules", async () => {
+  it("serve only metrics and health checks, for any host and without CORS headers", async () => {
     const access = { corsOrigins: ["*"], hostWhitelist: ["only.example"] };
     const { port } = await start({}, { paths: "metrics", access });
     for (const path of ["/metrics", "/health", "/livez", "/readyz"])
@@ -328,7 +328,7 @@ describe("access", () => {
     "access-control-allow-headers": "accept, content-type, authorization",
   };
 
-  it.each([[["*"]], [[]], [["http://a.example", "*"]]])("is open to every origin for %j", async (corsOrigins) => {
+  it.each([[["*"]], [["http://a.example", "*"]]])("is open to every origin for %j", async (corsOrigins) => {
     const { port } = await start({}, { access: { corsOrigins, hostWhitelist: [] } });
     const expected = { ...cors, "access-control-allow-origin": "*" };
     expect((await fetchPath(port, "/version")).headers).toMatchObject(expected);
@@ -346,8 +346,29 @@ describe("access", () => {
     expect(allowed.headers).toMatchObject({ ...cors, "access-control-allow-origin": "http://a.example" });
     for (const headers of [{ Origin: "http://b.example" }, {}]) {
       const other = await fetchPath(port, "/version", { headers });
-      expect(other.status).toBe(200);
+      expect(other.status).toBe("Origin" in headers ? 403 : 200);
       expect(other.headers["access-control-allow-origin"]).toBeUndefined();
+    }
+  });
+
+  it.each([
+    ["127.0.0.1:2379", "http://127.0.0.1:2379", 200],
+    ["[::1]:2379", "ws://[::1]:2379", 200],
+    ["localhost:2379", "http://localhost:2379", 200],
+    ["own.example:2379", "http://own.example:2379", 200],
+    ["alias.example:2379", undefined, 200],
+    ["localhost:2379", "http://localhost:3000", 403],
+    ["127.0.0.1:2379", "null", 403],
+    ["127.0.0.1:2379", "", 403],
+    ["rebound.example:2379", "http://rebound.example:2379", 403],
+    ["localhost.rebound.example", "http://localhost.rebound.example", 403],
+    ["*:2379", "http://*:2379", 403],
+  ])("without --cors, to the host %s from the origin %s returns %d", async (Host, Origin, expected) => {
+    const access = { corsOrigins: [], hostWhitelist: ["*"], ownUrls: ["http://own.example:2379"] };
+    const headers = Origin === undefined ? { Host } : { Host, Origin };
+    for (const paths of ["all", "metrics"] as const) {
+      const reply = await fetchPath((await start({}, { access, paths })).port, "/health", { headers });
+      expect([reply.status, reply.headers["access-control-allow-origin"]]).toEqual([expected, undefined]);
     }
   });
 

@@ -82,6 +82,14 @@ function requestHttp2(url: string, headers: OutgoingHttpHeaders): Promise<HttpRe
 }
 
 describe("a server with TLS", () => {
+  it("accepts only its own origin over HTTP/2", async () => {
+    await using server = await start();
+    const [url = ""] = server.endpoints;
+    const origins = [url, url.replace("https", "http"), "https://site.example"];
+    const replies = await Promise.all(origins.map((origin) => requestHttp2(url, { ":path": "/version", origin })));
+    expect(replies.map(({ status }) => status)).toEqual([200, 403, 403]);
+  });
+
   it("returns the same responses over HTTP/1 and HTTP/2", async () => {
     await using server = await start();
     const [url = ""] = server.endpoints;
