@@ -25,6 +25,7 @@ jobs:
           - proxied
           - standalone
           - site
+          - node-range
           - node-20
           - node-22
           - node-24

@@ -3,6 +3,8 @@
  * error explains how to fix the installation.
  */
 
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import type BetterSqlite3 from "better-sqlite3";
 import { errorCode, errorMessage, isError } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
@@ -88,6 +90,7 @@ function loadDriver(): Driver {
   try {
     const { version } = requirePackage("better-sqlite3/package.json") as { version: string };
     assertLoadable(version, Number(process.versions["napi"]), runtime());
+    if (Number.parseInt(version, 10) < napiDriverMajor) assertCollectable(version, process.versions.node, readAddon);
     return requirePackage("better-sqlite3") as Driver;
   } catch (error) {
     if (error instanceof StorageRefused) throw error;
@@ -116,6 +119,31 @@ export function assertLoadable(driverVersion: string, napiVersion: number, loade
     "missingDriver",
     `better-sqlite3 ${driverVersion} needs Node-API ${napiVersionMin}, but this Node has ${napiVersion}. ${advice}`,
   );
+}
+
+/**
+ * Throws if the addon of better-sqlite3 12 would abort the process when a statement is garbage collected (nodejs/node#65446). An addon that
+ * was compiled with the headers of Node 24.19+ or 26.4+ then removes a cleanup hook, which only Node 24.22+ and 26.4+ allow at that point.
+ */
+export function assertCollectable(driverVersion: string, nodeVersion: string, addon: () => Buffer): void {
+  const [major, minor = 0] = nodeVersion.split(".").map(Number);
+  const safeMinor = major === 24 ? 22 : major === 26 ? 4 : 0;
+  if (minor >= safeMinor || !addon().includes("RemoveEnvironmentCleanupHook")) return;
+  throw new StorageRefused(
+    "missingDriver",
+    `this build of better-sqlite3 ${driverVersion} would abort the process on Node ${nodeVersion}: upgrade to Node ` +
+      `${major}.${safeMinor} or later, or run \`npm install --no-save better-sqlite3@${napiDriverMajor}\``,
+  );
+}
+
+/** Returns no bytes if the addon was not built. Opening a database reports that. */
+function readAddon(): Buffer {
+  try {
+    return readFileSync(createRequire(import.meta.url).resolve("better-sqlite3/build/Release/better_sqlite3.node"));
+  } catch (error) {
+    if (errorCode(error) === "MODULE_NOT_FOUND") return Buffer.alloc(0);
+    throw error;
+  }
 }
 
 function missingDriverError(cause: unknown): StorageRefused {

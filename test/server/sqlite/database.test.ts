@@ -6,7 +6,7 @@ import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { compareVersions } from "../../../src/base/versions.js";
 import { Database, type DatabaseOptions } from "../../../src/server/sqlite/database.js";
-import { assertLoadable } from "../../../src/server/sqlite/driver.js";
+import { assertCollectable, assertLoadable } from "../../../src/server/sqlite/driver.js";
 import { asFailure, type FailureReason, StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 
 let dir: string;
@@ -202,6 +202,17 @@ describe("the driver", () => {
     expect(() => assertLoadable("12.11.1", 9)).not.toThrow();
     expect(() => assertLoadable("12.11.1", 10, "Deno")).toThrow(/Deno cannot load .* install better-sqlite3@13$/);
     expect(() => assertLoadable("13.2.0", 10, "Bun")).not.toThrow();
+  });
+
+  it("is rejected if it removes cleanup hooks, on the Node versions that abort when it does", () => {
+    const hooked = Buffer.from("\0_ZN4node28RemoveEnvironmentCleanupHookEPN2v87IsolateE\0");
+    const plain = Buffer.from("\0_ZN4node25AddEnvironmentCleanupHookEPN2v87IsolateE\0");
+    for (const node of ["24.0.0", "24.19.0", "24.21.0", "26.3.1"]) {
+      expect(() => assertCollectable("12.11.1", node, () => hooked)).toThrow(`abort the process on Node ${node}`);
+      expect(() => assertCollectable("12.11.1", node, () => plain)).not.toThrow();
+    }
+    for (const node of ["20.19.0", "22.14.0", "24.22.0", "25.0.0", "26.4.0"])
+      expect(() => assertCollectable("12.11.1", node, () => hooked)).not.toThrow();
   });
 
   it("has its version compared numerically", () => {

@@ -10,8 +10,9 @@ afterEach(() => {
 async function loaderWith(
   required: (name: string) => unknown,
 ): Promise<typeof import("../../../src/server/sqlite/driver.js")> {
+  const resolve = failing("Cannot find the addon", "MODULE_NOT_FOUND");
   vi.resetModules();
-  vi.doMock("node:module", () => ({ createRequire: () => required }));
+  vi.doMock("node:module", () => ({ createRequire: () => Object.assign(required, { resolve }) }));
   return import("../../../src/server/sqlite/driver.js");
 }
 
