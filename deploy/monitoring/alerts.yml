@@ -14,8 +14,9 @@ groups:
 
       - alert: LitecdQuorumAtRisk
         expr: |
-          sum by (job) (up{job=~"etcd|litecd"}) <= floor(count by (job) (up{job=~"etcd|litecd"}) / 2) + 1
-            and count by (job) (up{job=~"etcd|litecd"}) > sum by (job) (up{job=~"etcd|litecd"})
+          sum by (namespace, service, job) (up{job=~"etcd|litecd"})
+            <= floor(count by (namespace, service, job) (up{job=~"etcd|litecd"}) / 2) + 1
+            and count by (namespace, service, job) (up{job=~"etcd|litecd"}) > sum by (namespace, service, job) (up{job=~"etcd|litecd"})
         for: 3m
         labels:
           severity: critical
@@ -117,9 +118,9 @@ groups:
 
       - alert: LitecdCallsFail
         expr: |
-          100 * sum by (job, instance, grpc_service, grpc_method) (rate(
+          100 * sum by (namespace, service, job, instance, grpc_service, grpc_method) (rate(
             grpc_server_handled_total{grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
-            / sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m])) > 5
+            / sum by (namespace, service, job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m])) > 5
         for: 10m
         labels:
           severity: critical
@@ -166,7 +167,7 @@ groups:
           description: Run litectl defrag on one member at a time. With --auto-maintenance, the log shows why the member has not defragmented.
 
       - alert: LitecdAlarm
-        expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1
+        expr: max by (namespace, service, job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1
         labels:
           severity: critical
         annotations:
@@ -223,7 +224,7 @@ groups:
       # The members report the same certificates, so these two alerts fire once per cluster.
       - alert: LitecdClientCertificateExpiresSoon
         expr: |
-          min by (job) (
+          min by (namespace, service, job) (
             litecd_client_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_client_certificate_lifetime_seconds / 5, 30 * 86400)
               and litecd_client_certificate_expiry_timestamp_seconds - time() >= clamp_max(litecd_client_certificate_lifetime_seconds / 10, 3 * 86400)
           )
@@ -236,7 +237,7 @@ groups:
 
       - alert: LitecdClientCertificateExpires
         expr: |
-          min by (job) (
+          min by (namespace, service, job) (
             litecd_client_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_client_certificate_lifetime_seconds / 10, 3 * 86400)
           )
         labels:
@@ -259,7 +260,8 @@ groups:
       - alert: LitecdBackupUnhealthy
         expr: |
           avg_over_time((
-            min by (job) (litecd_backup_healthy and etcd_server_is_leader == 1) or max by (job) (litecd_backup_healthy)
+            min by (namespace, service, job) (litecd_backup_healthy and etcd_server_is_leader == 1)
+              or max by (namespace, service, job) (litecd_backup_healthy)
           )[5m:15s]) < 0.5
         for: 5m
         labels:

@@ -30,7 +30,10 @@ interface Panel {
   readonly targets?: readonly { readonly expr: string }[];
 }
 
-const dashboard = JSON.parse(readFileSync(dashboardPath, "utf8")) as { readonly panels: readonly Panel[] };
+const dashboard = JSON.parse(readFileSync(dashboardPath, "utf8")) as {
+  readonly panels: readonly Panel[];
+  readonly templating: { readonly list: readonly { name: string; multi?: boolean; includeAll?: boolean }[] };
+};
 const panelQueries = dashboard.panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
 
 function alerts(): readonly { readonly alert: string; readonly expr: string }[] {
@@ -55,6 +58,10 @@ describe("alert rules", () => {
     expect(execFileSync("promtool", ["test", "rules", rules], { encoding: "utf8" })).toContain("SUCCESS");
   });
 
+  it("never aggregate over the releases of the Helm chart, which share a job", () => {
+    expect(alerts().filter(({ expr }) => /\bby \((?!namespace, service, job)/.test(expr))).toEqual([]);
+  });
+
   it("are all covered by alerts.test.yml", () => {
     const tested = readFileSync(path("alerts.test.yml"), "utf8");
     expect(alerts().filter(({ alert }) => !tested.includes(alert))).toEqual([]);
@@ -74,6 +81,14 @@ describe("the dashboard", () => {
       }
       expect(gridPos.x + gridPos.w).toBeLessThanOrEqual(24);
     }
+  });
+
+  it("shows one cluster at a time, although all releases of the Helm chart share a job", () => {
+    const multiple = dashboard.templating.list.filter(({ multi, includeAll }) => multi === true || includeAll === true);
+    expect(multiple.map(({ name }) => name)).toEqual(["instance"]);
+    const selectors = panelQueries.flatMap((query) => query.match(/\{[^}]*\}/g) ?? [query]);
+    const cluster = '{job="$job", namespace="$namespace", service="$service"';
+    expect(selectors.filter((selector) => !selector.startsWith(cluster))).toEqual([]);
   });
 
   it.skipIf(!isInstalled("promtool"))("has only valid PromQL queries", () => {

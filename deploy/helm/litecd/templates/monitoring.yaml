@@ -31,7 +31,7 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 spec:
-  {{- /* "npm run man" copies the file from deploy/monitoring. All releases share one job name, so group by their Services too. */}}
-  {{- .Files.Get "files/alerts.yml" | replace "by (job" "by (namespace, service, job" | fromYaml | toYaml | nindent 2 }}
+  {{- /* "npm run man" copies the file from deploy/monitoring. */}}
+  {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}
