@@ -25,6 +25,8 @@ export interface Stored {
   readonly annotations?: Data | undefined;
   /** The revision of the pod template that a Pod has, or that a StatefulSet wants. */
   readonly revision?: string | undefined;
+  /** The size that a PersistentVolumeClaim requests. */
+  readonly storageBytes?: number | undefined;
   /** A Secret's values are decoded. */
   readonly data: Data;
 }
@@ -46,6 +48,7 @@ interface ResponseBody {
     readonly labels?: Data;
     readonly annotations?: Data;
   };
+  readonly spec?: { readonly resources?: { readonly requests?: { readonly storage?: string } } };
   readonly status?: { readonly updateRevision?: string };
   readonly data?: Data;
 }
@@ -74,12 +77,13 @@ export class KubernetesApi {
   async get(kind: Kind, name: string): Promise<Stored | undefined> {
     const body = await this.#send("GET", kind, name);
     if (body === undefined) return undefined;
-    const { metadata, status, data = {} } = body;
+    const { metadata, spec, status, data = {} } = body;
     return {
       createdMs: Date.parse(metadata?.creationTimestamp ?? ""),
       version: metadata?.resourceVersion ?? "",
       annotations: metadata?.annotations,
       revision: status?.updateRevision ?? metadata?.labels?.["controller-revision-hash"],
+      storageBytes: parseQuantity(spec?.resources?.requests?.storage ?? ""),
       data: kind === "Secret" ? recode(data, "base64", "utf8") : data,
     };
   }
@@ -147,6 +151,14 @@ export class KubernetesApi {
       throw new Error(`cannot ${verbs[method]} ${kind} ${name}: ${reason}`, { cause });
     }
   }
+}
+
+/** Parses a quantity as the API server prints it: 20Gi, 500M, 1e9, or 1288490188800m for 1.2Gi. */
+export function parseQuantity(text: string): number | undefined {
+  const [, digits, prefix = "", binary] = /^(\d+(?:e\d+)?)(?:([mkKMGTPE])(i)?)?$/.exec(text) ?? [];
+  if (digits === undefined) return undefined;
+  const power = prefix === "m" ? -1 : ["", "K", "M", "G", "T", "P", "E"].indexOf(prefix.toUpperCase());
+  return Math.round(Number(digits) * (binary === undefined ? 1000 : 1024) ** power);
 }
 
 function recode(data: Data, from: BufferEncoding, to: BufferEncoding): Data {

@@ -17,8 +17,9 @@ import { deleteMemberDirectory, writeSecretFile } from "../server/managed/files.
 import { ExchangeFailed, limitLifetime, probeMessage, receive, send } from "../server/managed/join-protocol.js";
 import { hasData } from "../server/member/bootstrap.js";
 import { syncDirectory } from "../server/sqlite/data-directory-files.js";
-import type { Stored } from "./api.js";
+import type { Data, Stored } from "./api.js";
 import { createFirstMember } from "./first-member.js";
+import { chooseQuota, hasClaimQuota } from "./quota.js";
 import { type Pass, Waiting } from "./release.js";
 
 const idFile = "bootstrap-id";
@@ -55,10 +56,11 @@ export async function bootstrap(pass: Pass): Promise<void> {
     for (const name of readdirSync(staging))
       if (name !== idFile && name !== "init.tmp") rmSync(join(staging, name), { recursive: true });
     await createFirstMember(pass, staging);
+    await chooseQuota(pass, staging);
     // A restore can take long.
     await assertNoEarlierCluster(pass, record);
   }
-  if (record === undefined) await createRecord(pass, id, `bootstrapped by ${host}`);
+  if (record === undefined) await createRecord(pass, { id, reason: `bootstrapped by ${host}` }, staging);
   // This fails if the data directory is not empty.
   renameSync(staging, dataDir);
   syncDirectory(dirname(dataDir));
@@ -71,7 +73,7 @@ export async function ensureRecord(pass: Pass): Promise<Stored | undefined> {
   discardStaging(dataDir);
   const record = await api.get("ConfigMap", release.record);
   if (record !== undefined) return record;
-  await createRecord(pass, "", `${host} has data`);
+  await createRecord(pass, { id: "", reason: `${host} has data` }, dataDir);
   return api.get("ConfigMap", release.record);
 }
 
@@ -87,15 +89,16 @@ export async function assertRecorded({ api, release }: Pass, record: Stored, clu
     );
 }
 
-function createRecord({ api, release: { record: name, labels } }: Pass, id: string, reason: string): Promise<void> {
-  return api.write({ kind: "ConfigMap", name, labels, data: { id, reason } }, undefined);
+function createRecord({ api, release: { record: name, labels } }: Pass, fields: Data, dataDir: string): Promise<void> {
+  const data = hasClaimQuota(dataDir) ? { ...fields, quota: "claim" } : fields;
+  return api.write({ kind: "ConfigMap", name, labels, data }, undefined);
 }
 
 async function assertNoEarlierCluster(pass: Pass, record: Stored | undefined): Promise<void> {
   const { api, release, dataDir } = pass;
   const evidence = await findEarlierCluster(pass);
   if (evidence !== undefined) {
-    if (record === undefined) await createRecord(pass, "", evidence);
+    if (record === undefined) await createRecord(pass, { id: "", reason: evidence }, dataDir);
     throw new Waiting(`not bootstrapping, because ${evidence}; ${guide}`);
   }
   for (const claim of release.idleClaims) {

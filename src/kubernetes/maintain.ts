@@ -4,8 +4,10 @@ import { trustService } from "../admin/credentials/trust-calls.js";
 import { errorMessage } from "../base/error-values.js";
 import { caFilePath, readCaFile } from "../certificates/ca-file.js";
 import { createClient } from "../client/index.js";
+import type { Stored } from "./api.js";
 import { assertRecorded, ensureRecord } from "./bootstrap.js";
-import { type Pass, Waiting } from "./release.js";
+import { syncQuota } from "./quota.js";
+import { claimName, type Pass, Waiting } from "./release.js";
 import { type LeaderPass, Secrets } from "./secrets.js";
 import { removeUndeclaredUsers, syncUser } from "./users.js";
 
@@ -17,14 +19,19 @@ export class Maintenance {
   #isClaimProtected = false;
 
   async run(pass: Pass): Promise<void> {
-    await this.#maintainCluster(pass);
+    const record = await ensureRecord(pass);
+    if (record === undefined) throw new Waiting(`ConfigMap ${pass.release.record} was deleted`);
+    try {
+      await this.#maintainCluster(pass, record);
+    } finally {
+      // A problem with a user or Secret must not keep the quota from following the claim.
+      await syncQuota(pass, record);
+    }
     if (!this.#isClaimProtected) await protectClaim(pass);
     this.#isClaimProtected = true;
   }
 
-  async #maintainCluster(pass: Pass): Promise<void> {
-    const record = await ensureRecord(pass);
-    if (record === undefined) throw new Waiting(`ConfigMap ${pass.release.record} was deleted`);
+  async #maintainCluster(pass: Pass, record: Stored): Promise<void> {
     const { ca, cert, key } = await this.#credentials(pass);
     await using client = createClient({ endpoints: pass.clientUrl, tls: { ca, cert, key } });
     const { header, leader } = await client.maintenance.status({ signal: pass.signal }).catch((error: unknown) => {
@@ -72,8 +79,8 @@ export class Maintenance {
 }
 
 /** A claim inherits the StatefulSet's instance label. Argo CD may take it for its own, and prune it once the StatefulSet is gone. */
-async function protectClaim({ api, host }: Pass): Promise<void> {
-  const [name, key] = [`member-${host.split(".", 1).join()}`, "argocd.argoproj.io/sync-options"];
+async function protectClaim(pass: Pass): Promise<void> {
+  const [{ api }, name, key] = [pass, claimName(pass), "argocd.argoproj.io/sync-options"];
   const claim = await api.get("PersistentVolumeClaim", name);
   if (claim !== undefined && claim.annotations?.[key] === undefined)
     await api.annotate("PersistentVolumeClaim", name, { [key]: "Prune=false,Delete=false" });

@@ -54,6 +54,10 @@ export interface Pass extends Pod {
   readonly release: Release;
 }
 
+export function claimName({ host }: Pod): string {
+  return `member-${host.split(".", 1).join()}`;
+}
+
 /** The agent cannot go on yet, for a reason that is not a failure. */
 export class Waiting extends Error {
   override readonly name = "Waiting";

@@ -48,6 +48,7 @@ import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
 import type { LeaseControl } from "./replica/leases/lease-control.js";
 import { DiskMonitor } from "./space/disk-monitor.js";
+import { volumeSizePath } from "./sqlite/data-directory-files.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/runner-interfaces.js";
@@ -370,6 +371,7 @@ function createDiskMonitor({ config, logger, onFatal }: StartOptions, metrics: M
       metrics.diskNeededBytes.labels({ dir }).set(space.neededBytes);
     },
     dirs: storageDirectories(config),
+    volumeSizeFile: volumeSizePath(config.dataDir),
     // With `--unsafe-no-fsync`, the data may be lost anyway.
     reservesSpace: !config.unsafeNoFsync,
   });

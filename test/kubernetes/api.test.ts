@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { expect, it, onTestFinished } from "vitest";
 import { createCa, createPair, validFor } from "../../src/certificates/issue.js";
-import { KubernetesApi } from "../../src/kubernetes/api.js";
+import { KubernetesApi, parseQuantity } from "../../src/kubernetes/api.js";
 
 async function startServer(...responses: [status: number, body: string][]) {
   const validity = validFor(3_600_000, Date.now());
@@ -58,4 +58,10 @@ it("creates with a new field manager and without force, and updates only the ver
   expect(first?.url).toMatch(/^\/api\/v1\/namespaces\/shop\/configmaps\/record\?fieldManager=[\w-]+$/);
   expect(second?.url).not.toBe(first?.url);
   expect(JSON.parse(update?.body ?? "")).toEqual({ metadata: { resourceVersion: "7" }, data: { id: "1" } });
+});
+
+it("parses the quantities of a claim", () => {
+  const texts = ["20Gi", "500M", "8k", "1Ki", "2Ti", "1e9", "12345", "1288490188800m", "", "1GB"];
+  const bytes = [20 * 2 ** 30, 5e8, 8000, 1024, 2 ** 41, 1e9, 12_345, 1_288_490_189, undefined, undefined];
+  expect(texts.map(parseQuantity)).toEqual(bytes);
 });

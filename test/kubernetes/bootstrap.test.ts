@@ -50,6 +50,19 @@ describe("the agent's bootstrap", { timeout: 120_000 }, () => {
     },
   );
 
+  it.each([
+    ["from the claim", 2 ** 30, "claim"],
+    ["from the file system if the data is too large for the claim", 1000, undefined],
+  ])("derives the quota %s, and keeps that choice when the record is lost", async (_, storageBytes, quota) => {
+    const api = new FakeApi();
+    api.update("PersistentVolumeClaim/member-127", { storageBytes });
+    const pod = createPod(api);
+    await bootstrap(pod);
+    expect(api.data("ConfigMap/record")["quota"]).toBe(quota);
+    api.objects.delete("ConfigMap/record");
+    expect((await ensureRecord(pod))?.data["quota"]).toBe(quota);
+  });
+
   it("lets only one of two volumes win", async () => {
     const api = new FakeApi();
     const pods = [createPod(api), createPod(api)];

@@ -13,6 +13,7 @@ export class FakeApi {
   constructor() {
     this.set("StatefulSet/db");
     this.set("ServiceAccount/db-members-agent");
+    this.update("PersistentVolumeClaim/member-127", { storageBytes: 2 ** 30 });
   }
 
   set(path: string, data: Stored["data"] = {}, createdMs = 1_000_000): void {

@@ -1,5 +1,7 @@
 /** The Helm chart's agent keeps a running cluster's users and Secrets in step with the release's values. */
 import { X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { describe, expect, it, vi } from "vitest";
 import { parseBundle } from "../../src/certificates/bundle.js";
 import { createClient } from "../../src/client/index.js";
@@ -65,6 +67,22 @@ describe("the agent's maintenance", { timeout: 120_000 }, () => {
     api.objects.delete("Secret/token");
     await expect(run(values)).rejects.toThrow("user shop was not created from the values");
     expect([(await root.auth.users.get("shop"))?.roles, api.objects.has("Secret/token")]).toEqual([[], true]);
+  });
+
+  it("sets the quota from the claim only if the record says so, and follows an expansion", async () => {
+    await using cluster = await ManagedCluster.start(1);
+    const { api, run } = createAgent(cluster);
+    const root = cluster.connect();
+    const quota = async (): Promise<number> => (await root.maintenance.status()).dbSizeQuota;
+    await run();
+    expect(existsSync(join(cluster.member(0).dataDir, "volume-size"))).toBe(false);
+    const onFileSystem = await quota();
+    api.set("ConfigMap/record", { ...api.data("ConfigMap/record"), quota: "claim" });
+    for (const storageBytes of [100e6, 200e6, 2 ** 52]) {
+      api.update("PersistentVolumeClaim/member-127", { storageBytes });
+      await run();
+      await expect.poll(quota, { timeout: 30_000 }).toBe(Math.min(storageBytes / 4, onFileSystem));
+    }
   });
 
   it("replaces credentials that are damaged, revoked, half used up, or from a previous CA", async () => {

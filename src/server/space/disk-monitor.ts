@@ -3,7 +3,9 @@
  * notifies the local replica.
  */
 import { statSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { dirname } from "node:path";
+import { errorCode } from "../../base/error-values.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import { isSystemError } from "../../base/go/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -26,6 +28,8 @@ interface DiskMonitorOptions {
   readonly logger: Logger;
   /** The directories that the member writes to. The first holds the state file. */
   readonly dirs: readonly [string, ...string[]];
+  /** The file in which the Helm chart's agent stores the size of the volume claim, in bytes. It may appear or change at any time. */
+  readonly volumeSizeFile?: string;
   /** Whether to keep the disks from filling up. If false, the measurements only reach the space policy. */
   readonly reservesSpace: boolean;
   readonly measure?: (dir: string) => Promise<DiskSpace>;
@@ -62,6 +66,7 @@ export class DiskMonitor {
   /** The directories that are nearly full, each with the last time at which it had less than `freeBytesMin` besides a deleted ballast. */
   private readonly lowDirs = new Map<string, { readonly shortMs: number; readonly ballastBytes: number }>();
   private intervalMs = intervalMs;
+  private volumeBytes: number | undefined;
   private checking: Promise<void> | undefined;
   private cancelCheck: (() => void) | undefined;
 
@@ -92,9 +97,10 @@ export class DiskMonitor {
   private async checkDisks(replica: DiskListener): Promise<void> {
     const { dirs, reservesSpace, logger, onFatal, measure = diskSpace } = this.options;
     try {
-      if (!reservesSpace) return replica.space.diskMeasured(await measure(dirs[0]));
+      const volumeBytes = await this.readVolumeSize();
+      if (!reservesSpace) return replica.space.diskMeasured({ ...(await measure(dirs[0])), volumeBytes });
       const disks = await Promise.all(dirs.map((dir) => this.measure(dir, replica)));
-      if (disks[0] !== undefined) replica.space.diskMeasured(disks[0]);
+      if (disks[0] !== undefined) replica.space.diskMeasured({ ...disks[0], volumeBytes });
       // The state's WAL grows for as long as a copy reads it. It may take half of the room. Other members' writes need the rest.
       const walBytes = replica.stateWalBytes();
       replica.copySpace.isSpaceScarce = disks.some(({ usable }) => usable.freeBytes - freeBytesMin(usable) < walBytes);
@@ -120,6 +126,18 @@ export class DiskMonitor {
       replica.diskMeasured(undefined);
       replica.limitWals(Number.POSITIVE_INFINITY);
     }
+  }
+
+  /** Keeps the last size if the file cannot be read, because a lack of file descriptors must not stop the measurements. */
+  private async readVolumeSize(): Promise<number | undefined> {
+    if (this.options.volumeSizeFile === undefined) return undefined;
+    try {
+      const bytes = Number(await readFile(this.options.volumeSizeFile, "utf8"));
+      this.volumeBytes = bytes > 0 ? bytes : undefined;
+    } catch (error) {
+      if (errorCode(error) === "ENOENT") this.volumeBytes = undefined;
+    }
+    return this.volumeBytes;
   }
 
   /** Counts the growth of expected files as used. Otherwise they would compete with the member's writes for the last free bytes. */

@@ -29,6 +29,11 @@ const stateFileOrCompanion = /^state-\d+\.db(-wal|-shm|-journal)?$/;
 /** File name of the first state file of a member. */
 export const firstStateFile = "state-1.db";
 
+/** The file with the size of the member's volume, in bytes, for a volume that is only a directory of a larger file system. */
+export function volumeSizePath(dataDir: string): string {
+  return join(dataDir, "volume-size");
+}
+
 /** Asserts that `next` has a higher number than the current state file. Switching to a lower number would bring back an outdated file. */
 export function assertStateFileFollows(next: string, stateFile: string): void {
   invariant(

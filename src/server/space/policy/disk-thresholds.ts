@@ -4,6 +4,8 @@ export interface DiskSpace {
   /** Bytes available to this process. */
   readonly freeBytes: number;
   readonly totalBytes: number;
+  /** The part of a shared file system that is meant for this member, if that is known. It limits only the default quota. */
+  readonly volumeBytes?: number | undefined;
 }
 
 const gibibyte = 1024 ** 3;

@@ -36,7 +36,8 @@ export function fixedLimits(configuredBytes: number): SpaceLimits {
 export function limitsOnDisk(configuredBytes: number, { disk, allocatedBytes }: SpaceSample): SpaceLimits {
   // Some network and FUSE file systems report a size of 0.
   if (disk === undefined || disk.totalBytes === 0) return fixedLimits(configuredBytes);
-  const quota = configuredBytes === 0 ? Math.floor(disk.totalBytes * diskShare) : decodeLimit(configuredBytes);
+  const sizeBytes = Math.min(disk.totalBytes, disk.volumeBytes ?? Infinity);
+  const quota = configuredBytes === 0 ? Math.floor(sizeBytes * diskShare) : decodeLimit(configuredBytes);
   const spareBytes = Math.max(0, disk.freeBytes - 2 * freeBytesMin(disk));
   return { quotaBytes: quota, budgetBytes: Math.min(quota, Math.floor(allocatedBytes + spareBytes / 2)) };
 }
