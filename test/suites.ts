@@ -96,9 +96,11 @@ export const nightlyOnly: readonly Suite[] = [
   {
     name: "containers",
     stage: "alone",
-    files: take("deploy/kubernetes deploy/compose"),
+    files: take("deploy/kubernetes deploy/scheduling deploy/compose"),
     env: { LITECD_TEST_PROGRAMS: ownBinaryDirectory },
   },
+  // Downloads a dozen Node releases, and compiles the SQLite driver for each.
+  { name: "node-range", stage: "alone", files: take("package/node-range") },
   // Growth of memory shows only after half an hour.
   { name: "soak", stage: "alone", files: take("soak") },
 ];

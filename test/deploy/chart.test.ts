@@ -100,6 +100,19 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
     expect(() => render(values)).toThrow(message);
   });
 
+  it('requests no storage class for "-", as in Bitnami\'s chart', () => {
+    const global = { global: { storageClass: "-" }, storage: { useGlobalClass: true } };
+    for (const values of [{ storage: { className: "-" } }, global])
+      expect(findStatefulSet(render(values)).volumeClaimTemplates?.[0]?.spec?.storageClassName).toBe("");
+  });
+
+  it("sets minDomains only for a required spread, because Kubernetes refuses it otherwise", () => {
+    const constraints = ["required", "preferred"].flatMap(
+      (spread) => findStatefulSet(render({ spread })).template.spec?.topologySpreadConstraints ?? [],
+    );
+    expect(constraints.map(({ minDomains }) => minDomains)).toEqual([3, undefined]);
+  });
+
   it("passes backup credentials from a Secret", () => {
     const envFrom = [{ secretRef: { name: "litecd-backup" } }];
     expect(findStatefulSet(render({ envFrom })).template.spec?.containers[0]?.envFrom).toEqual(envFrom);
@@ -254,7 +267,7 @@ ${script}
     });
     const input = JSON.stringify(rule?.spec);
     expect(input).not.toContain("by (job");
-    expect(JSON.parse(input.replaceAll("namespace, service, ", ""))).toEqual(parse(alerts));
+    expect(JSON.parse(input)).toEqual(parse(alerts));
     // promtool reopens /dev/stdin, which fails for Node's sockets.
     execFileSync("sh", ["-c", "cat | promtool check rules /dev/stdin"], { input });
   });

@@ -39,6 +39,7 @@ export class Kubelet implements AsyncDisposable {
   readonly #engine: Engine;
   readonly #api: Api;
   readonly #loop: Promise<void>;
+  readonly #abandoned = new Set<string>();
   #isStopped = false;
 
   constructor(engine: Engine, api: Api) {
@@ -50,6 +51,15 @@ export class Kubelet implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isStopped = true;
     await this.#loop;
+  }
+
+  /** Treats a pod's node as lost: nothing confirms the pod's deletion, and its processes run until the returned machine is removed. */
+  abandon(name: string): Machine {
+    const [uid, running] = [...this.pods].find(([, { object }]) => object.metadata?.name === name) ?? [];
+    if (uid === undefined || running === undefined) throw new Error(`pod ${name} is not running`);
+    this.#abandoned.add(uid);
+    this.pods.delete(uid);
+    return running.machine;
   }
 
   async #run(): Promise<void> {
@@ -72,6 +82,7 @@ export class Kubelet implements AsyncDisposable {
 
   async #sync(pod: IPod, objects: Objects): Promise<void> {
     const { uid = "", name, deletionTimestamp } = pod.metadata ?? {};
+    if (this.#abandoned.has(uid)) return;
     const known = this.pods.get(uid);
     if (deletionTimestamp !== undefined) {
       if (known !== undefined) await this.#stop(known);

@@ -142,6 +142,7 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-apiserver"))("the 
     await follow("kubernetes", "Scale up");
     expect(Object.keys(await voters())).toHaveLength(5);
     expect(await run("kubectl get pods --output 'jsonpath={.items[*].metadata.uid}'")).toContain(pods);
+    await expect(run(`${upgrade} --set replicas=3`)).rejects.toThrow("db-3 is still a member");
     for (const member of ["db-4", "db-3"]) await vi.waitFor(() => as("db-root", `member remove ${member}`), slowly);
     await run(
       blocks("kubernetes", "Scale down", "sh")
@@ -189,6 +190,43 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-apiserver"))("the 
     await run("kubectl delete pvc --all; kubectl delete secret db-root db-join-token");
     await run(apply);
     await expectNoCluster("waits to join the cluster");
+  });
+
+  it("finishes every recovery procedure although a node never responds, and derives the quota from the claims", async () => {
+    await run(`${install} --set storage.size=1.2Gi --wait`);
+    await as("db-root", "put colour blue");
+    const members = await voters();
+    const quotas = async () => (await as("db-root", "endpoint status --write-out json")).match(/(?<=Quota":)\d+/g);
+    await expect.poll(quotas, slowly).toEqual(Array(3).fill(`${Math.floor(0.3 * 2 ** 30)}`));
+
+    // Only the kubelet is lost at first. The old process remains the member for as long as it responds.
+    const machine = cluster.abandon("db-1");
+    await follow("kubernetes-recovery", "Replace a volume");
+    await logged("db-1", "waiting to join", "litecd");
+    expect(await run("kubectl get pvc member-db-1 --no-headers")).not.toContain("Terminating");
+    await machine.remove();
+    await allReady();
+    expect((await voters())["db-1"]).not.toBe(members["db-1"]);
+    await expect.poll(() => exec("db-1", "cat data/volume-size"), slowly).toBe("1288490189\n");
+
+    const replaced = await voters();
+    await cluster.abandon("db-1").remove();
+    await follow("kubernetes-recovery", "Move a pod off a lost node");
+    await allReady();
+    expect(await voters()).toEqual(replaced);
+
+    for (const pod of ["db-0", "db-1"]) await cluster.abandon(pod).remove();
+    await follow("kubernetes-recovery", "Recover from a surviving volume");
+    const replace = blocks("kubernetes-recovery", "Replace a volume", "sh").join("");
+    await run(replace + replace.replaceAll("db-1", "db-0"));
+    await allReady();
+    expect(await as("db-root", "get colour --print-value-only")).toBe("blue");
+
+    await cluster.abandon("db-1").remove();
+    const [stop = "", force, rest] = blocks("kubernetes-recovery", "Start over", "sh");
+    await expect(run(stop)).rejects.toThrow("timed out");
+    await run(`${force}${rest}`);
+    expect(await as("db-root", "get colour")).toBe("");
   });
 
   it("runs a single member with a UID that the image lacks, resumes after a reinstall, and restores a backup", async () => {
@@ -307,7 +345,7 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-apiserver"))("the 
       expect(await voters()).toEqual(members);
       expect(await secret("db-join-token")).toEqual(token);
       expect(await old("get", "colour")).toBe("colour\nblue\n");
-      await run("kubectl get configmap db-members-bootstrap");
+      expect(await run("kubectl get configmap db-members-bootstrap --output yaml")).not.toContain("quota");
       await run("helm rollback db --wait; kubectl rollout status statefulset/db");
       expect(parseVoters(await old("member", "list"))).toEqual(members);
     });

@@ -5,7 +5,7 @@ import { type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { vi } from "vitest";
-import type { Outcome } from "../support/network/namespaces.js";
+import type { Machine, Outcome } from "../support/network/namespaces.js";
 import { chart } from "./chart.js";
 import { Engine, succeeded } from "./containers.js";
 import { type Api, Kubelet, type RunningPod } from "./kubelet.js";
@@ -23,10 +23,11 @@ export class Kubernetes implements AsyncDisposable {
     this.cwd = engine.volume("workstation");
   }
 
-  static async start(): Promise<Kubernetes> {
+  /** With "scheduler", the real scheduler and volume binder replace the Kubelet, and no pod runs. */
+  static async start(pods: "kubelet" | "scheduler" = "kubelet"): Promise<Kubernetes> {
     const cluster = new Kubernetes(await Engine.create());
     try {
-      await cluster.#startControlPlane();
+      await cluster.#startControlPlane(pods);
       return cluster;
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
@@ -56,6 +57,12 @@ export class Kubernetes implements AsyncDisposable {
     return found;
   }
 
+  /** See {@link Kubelet.abandon}. */
+  abandon(pod: string): Machine {
+    if (this.#kubelet === undefined) throw new Error("no pod runs");
+    return this.#kubelet.abandon(pod);
+  }
+
   logs(pod: string, name: string): string {
     return this.container(pod, name)
       .runs.map((one) => one.output())
@@ -72,7 +79,7 @@ export class Kubernetes implements AsyncDisposable {
     return { cwd, env: { HOME: cwd, PATH: engine.path, KUBECONFIG: join(cwd, "kubeconfig") } };
   }
 
-  async #startControlPlane(): Promise<void> {
+  async #startControlPlane(pods: "kubelet" | "scheduler"): Promise<void> {
     const { cwd, engine } = this;
     const { address } = engine.operator;
     const spawn = (...words: string[]): unknown => engine.operator.spawn(words.join(" ").split(" "), this.#options);
@@ -105,7 +112,9 @@ export class Kubernetes implements AsyncDisposable {
       "kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false",
       "--service-account-private-key-file=accounts.key --root-ca-file=apiserver.crt",
       "--controllers=statefulset,serviceaccount,serviceaccount-token,disruption,pvc-protection,garbagecollector,namespace",
+      ...(pods === "scheduler" ? ["--controllers=persistentvolume-binder"] : []),
     );
+    if (pods === "scheduler") return void spawn("kube-scheduler --kubeconfig=kubeconfig --leader-elect=false");
     const socketPath = join(cwd, "api.sock");
     spawn("kubectl proxy --unix-socket=api.sock --disable-filter");
     await vi.waitUntil(() => existsSync(socketPath), slowly);

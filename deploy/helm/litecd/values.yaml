@@ -100,8 +100,9 @@ serviceAccountName: ""
 
 # Kubernetes does not allow changes to these after the installation.
 storage:
+  # The default quota is a quarter of this size.
   size: 20Gi
-  # Default: the cluster's default storage class.
+  # Default: the cluster's default storage class. "-" requests no class, for volumes that were created by hand.
   className: ""
   # Without a className, use global.storageClass or global.defaultStorageClass.
   useGlobalClass: false
@@ -125,7 +126,7 @@ openShift: false
 
 # Members are spread evenly over the values of this node label.
 topologyKey: kubernetes.io/hostname
-# With "preferred", a pod that cannot be spread is scheduled anyway.
+# With "required" and fewer than three values, each gets one member, and the other pods stay Pending. "preferred" schedules them anyway.
 spread: required
 nodeSelector: {}
 tolerations: []

@@ -33,7 +33,13 @@ spec:
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: {{ .Values.topologyKey | quote }}
-          whenUnsatisfiable: {{ eq (.Values.spread | default "required") "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          {{- if eq (.Values.spread | default "required") "required" }}
+          whenUnsatisfiable: DoNotSchedule
+          # With fewer domains, each takes one member. The number does not follow the replicas, so that scaling restarts no pod.
+          minDomains: 3
+          {{- else }}
+          whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
           labelSelector:
             matchLabels:
               {{- include "litecd.selector" . | nindent 14 }}
@@ -163,7 +169,7 @@ spec:
           - ReadWriteOnce
         {{- $globalClass := and .Values.storage.useGlobalClass (.Values.global.storageClass | default .Values.global.defaultStorageClass) }}
         {{- with .Values.storage.className | default $globalClass }}
-        storageClassName: {{ . | quote }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
         {{- end }}
         resources:
           requests:
