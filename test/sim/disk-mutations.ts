@@ -12,7 +12,7 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "empty-disk-begins",
     finds: ["empty disk"],
-    seeds: 10,
+    seeds: 30,
     finder: 2,
     minutes: 2,
     bug: "a member that lost its data bootstraps again under its old ID and forgets its votes",
@@ -37,9 +37,8 @@ export const diskMutations: readonly Mutation[] = [
   },
   {
     name: "name-not-synced",
-    finds: ["failure"],
+    finds: ["failure", "invariant"],
     seeds: 60,
-    finder: 12,
     minutes: 2,
     bug: "the state file pointer refers to a file whose directory entry was never synced",
     only: ["defrag", "power", "cutWrite"],

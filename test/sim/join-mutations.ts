@@ -52,6 +52,7 @@ export const joinMutations: readonly Mutation[] = [
     ...scenario,
     name: "learner-never-lapses",
     finds: ["liveness"],
+    finder: 2,
     bug: "a learner that never arrives keeps the learner slot forever",
     patches: [{ file: rules, find: "lapse: 30,", replace: "lapse: Infinity," }],
   },

@@ -387,7 +387,7 @@ export class Nemesis {
     const others = this.cluster.members.filter((other) => other !== member && other.state !== "removed");
     const isRemembered = others.every((other) => other.parts?.listener.hasRun(member.id) === true);
     member.wipe();
-    if (isRemembered && member.bootstrapKind === "initial") return runWithEmptyDisk(member);
+    if (isRemembered && member.bootstrapKind === "initial" && this.random.chance(0.6)) return runWithEmptyDisk(member);
     for (let tries = 0; tries < 10 && !this.stopped; tries += 1) {
       await this.world.sleep(this.random.around(1000));
       if ((await startWithEmptyDisk(member, known)) === "refused") return;
@@ -398,7 +398,7 @@ export class Nemesis {
     const member = this.victim();
     if (member === undefined) return;
     const mayLose = (): boolean => !this.stopped && this.mayLose(member.id, "damaged");
-    await rollBackDisk(member, { ...this.options, random: this.random, mayLose });
+    await rollBackDisk(member, { ...this.options, random: this.random, mayLose, isSettling: () => this.stopped });
   }
 
   private async changeMembership(kind: "learner" | "replace" | "removeLeader"): Promise<void> {

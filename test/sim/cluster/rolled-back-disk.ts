@@ -20,12 +20,15 @@ interface Rollback {
   readonly random: RandomStream;
   /** Whether the cluster can afford to lose the member now. */
   readonly mayLose: () => boolean;
+  /** Whether the run expects a stable leader by now. An election would extend the leases. */
+  readonly isSettling: () => boolean;
 }
 
 /** Longer than a member needs to report the loss and stop. */
 const noticeMs = 15_000;
 
-export async function rollBackDisk(member: SimMember, { cluster, operator, random, mayLose }: Rollback): Promise<void> {
+export async function rollBackDisk(member: SimMember, rollback: Rollback): Promise<void> {
+  const { cluster, operator, random, mayLose, isSettling } = rollback;
   const { world } = cluster.shared;
   const old = member.parts?.core;
   // A sole voter elects itself without a message.
@@ -55,7 +58,7 @@ export async function rollBackDisk(member: SimMember, { cluster, operator, rando
 
   member.kill("process");
   losePower(member.dir, random);
-  await operator.moveLeader();
+  if (!isSettling()) await operator.moveLeader();
   member.receives = () => true;
   startAgain(member);
   await world.sleep(1);
