@@ -1,6 +1,6 @@
 /** The file in which each member of a cluster created with `litecd init` stores the cluster's CAs and their private keys. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { errorMessage } from "../base/error-values.js";
 import { decodeText } from "../base/text/text-encoding.js";
@@ -38,6 +38,26 @@ const format = "litecd-ca-1";
 
 export function caFilePath(dataDir: string): string {
   return join(dataDir, "pki", "ca.json");
+}
+
+/** A user name that has been used before, or may have been. The id is absent until the user is added again. */
+export interface Account {
+  readonly user: string;
+  readonly id?: string;
+}
+
+/** The file lists the accounts in JSON, and exists only if there are any. */
+export function accountsFilePath(dataDir: string): string {
+  return join(dataDir, "pki", "accounts.json");
+}
+
+export function readAccounts(path: string): readonly Account[] {
+  return existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as Account[]) : [];
+}
+
+/** Returns the id that a certificate for the user must contain, if any. */
+export function findAccountId(accounts: readonly Account[] | undefined, user: string): string | undefined {
+  return accounts?.find((account) => account.user === user)?.id;
 }
 
 export function formatCaFile({ generation, current, next, previous, keys }: CaFile): string {

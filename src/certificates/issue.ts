@@ -29,6 +29,8 @@ export interface CertificateRequest extends Validity {
   readonly publicKey: Uint8Array;
   /** If undefined, the certificate has no common name. */
   readonly commonName: string | undefined;
+  /** Becomes the subject's OU. See server/managed/accounts.ts. */
+  readonly accountId?: string | undefined;
   /** Host names and IP addresses. */
   readonly hosts: readonly string[];
   readonly usages: readonly ("server" | "client")[];
@@ -81,7 +83,7 @@ export function issueCertificate(ca: KeyPair, request: CertificateRequest): Prom
   const names = hosts.map((value) => ({ type: isIP(value) === 0 ? ("dns" as const) : ("ip" as const), value }));
   return signWith(ca, {
     ...request,
-    subject: distinguishedName(x509, commonName),
+    subject: distinguishedName(x509, commonName, request.accountId),
     publicKey: new x509.PublicKey(Buffer.from(request.publicKey)),
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
@@ -99,8 +101,13 @@ export async function createPair(ca: KeyPair, request: Omit<CertificateRequest, 
 }
 
 /** Creates a key and a client certificate for a user, or without a common name if `user` is undefined. */
-export function createClientPair(ca: KeyPair, user: string | undefined, validity: Validity): Promise<KeyPair> {
-  return createPair(ca, { ...validity, commonName: user, hosts: [], usages: ["client"] });
+export function createClientPair(
+  ca: KeyPair,
+  user: string | undefined,
+  validity: Validity,
+  accountId?: string,
+): Promise<KeyPair> {
+  return createPair(ca, { ...validity, commonName: user, accountId, hosts: [], usages: ["client"] });
 }
 
 /**
@@ -165,9 +172,10 @@ function caExtensions(x509: typeof X509): readonly X509.Extension[] {
 }
 
 /** Builds a name from typed values, so that quotes, commas and a leading "#" in `commonName` are not parsed as syntax. */
-function distinguishedName(x509: typeof X509, commonName: string | undefined): X509.Name {
+function distinguishedName(x509: typeof X509, commonName: string | undefined, unit?: string): X509.Name {
   return new x509.Name([
     { O: ["litecd"] },
+    ...(unit === undefined ? [] : [{ OU: [unit] }]),
     ...(commonName === undefined ? [] : [{ CN: [{ utf8String: commonName }] }]),
   ]);
 }

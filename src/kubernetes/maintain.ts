@@ -1,5 +1,5 @@
 /** The agent's work in a pod that has data. Only the agent next to the leader changes users and Secrets, so the agents do not compete. */
-import { type Credentials, issueOffline } from "../admin/credentials/client-certificates.js";
+import { type Credentials, issueOffline, readAccountId } from "../admin/credentials/client-certificates.js";
 import { trustService } from "../admin/credentials/trust-calls.js";
 import { errorMessage } from "../base/error-values.js";
 import { caFilePath, readCaFile } from "../certificates/ca-file.js";
@@ -15,7 +15,7 @@ const ownCertificateSeconds = 24 * 60 * 60;
 
 export class Maintenance {
   readonly #secrets = new Secrets();
-  #own: (Credentials & { readonly issuedMs: number }) | undefined;
+  #own: (Credentials & { readonly issuedMs: number; readonly accountId: string | undefined }) | undefined;
   #isClaimProtected = false;
 
   async run(pass: Pass): Promise<void> {
@@ -50,8 +50,10 @@ export class Maintenance {
     const steps = [
       () => this.#secrets.syncCredentials(pass, "root", release.rootSecret),
       ...Object.entries(release.users).map(([name, user]) => async () => {
-        await syncUser(client, name, user, logger);
-        await this.#secrets.syncCredentials(pass, name, user.secretName);
+        // Adding a user revokes the certificates of an earlier user of that name.
+        const isNew = await syncUser(client, name, user, logger);
+        const trust = isNew ? await trustService(client.raw).trustStatus({}) : pass.trust;
+        await this.#secrets.syncCredentials({ ...pass, trust }, name, user.secretName);
       }),
       () => removeUndeclaredUsers(client, pass),
       () => this.#secrets.syncToken(pass),
@@ -67,12 +69,14 @@ export class Maintenance {
   /** Signs a root certificate with the member's CA key, so that the agent depends on no Secret. */
   async #credentials({ dataDir }: Pass): Promise<Credentials> {
     const ageMs = Math.abs(Date.now() - (this.#own?.issuedMs ?? 0));
+    const accountId = readAccountId(dataDir, "root");
     if (
       this.#own?.ca !== readCaFile(caFilePath(dataDir)).current.client ||
+      this.#own.accountId !== accountId ||
       ageMs > (ownCertificateSeconds * 1000) / 2
     ) {
       const request = { user: "root", ttlSeconds: BigInt(ownCertificateSeconds), description: "" };
-      this.#own = { ...(await issueOffline(dataDir, request)), issuedMs: Date.now() };
+      this.#own = { ...(await issueOffline(dataDir, request)), issuedMs: Date.now(), accountId };
     }
     return this.#own;
   }

@@ -15,12 +15,13 @@ export function createPassword(): string {
   return randomBytes(24).toString("hex");
 }
 
+/** Returns whether the user was added. */
 export async function syncUser(
   { auth }: EtcdClient,
   name: string,
   declared: DeclaredUser,
   logger: Logger,
-): Promise<void> {
+): Promise<boolean> {
   const roleName = rolePrefix + name;
   const [role, user] = [await auth.roles.get(roleName), await auth.users.get(name)];
   if (role === undefined && user !== undefined)
@@ -44,9 +45,10 @@ export async function syncUser(
   await auth.users.revoke(name, roles.removed);
   if ([permissions, roles].some(({ added, removed }) => added.length + removed.length > 0))
     logger.info("set the permissions of a user", { user: name });
+  return user === undefined;
 }
 
-/** Also revokes the users' certificates, which would work again for a new user of the same name. */
+/** Also revokes the users' certificates, which closes their connections. */
 export async function removeUndeclaredUsers({ auth, raw }: EtcdClient, { release, logger }: Pass): Promise<void> {
   for (const role of await auth.roles.list()) {
     const name = role.slice(rolePrefix.length);

@@ -107,6 +107,7 @@ export interface Extension {
 /** @internal */
 export interface RunningExtension {
   readonly trust: ApiDependencies["trust"];
+  readonly accounts: ApiDependencies["accounts"];
   stop(): Promise<void>;
 }
 
@@ -290,6 +291,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
     passwords: authentication.passwords,
     limits: apiLimits(config),
     trust: options.attached?.trust,
+    accounts: options.attached?.accounts,
     backupStatus: (check, wait) => backupStatus(member, check, wait),
     clientLoad: (request) => options.clients.report(request),
     logger,

@@ -26,6 +26,26 @@ function createAgent(cluster: ManagedCluster, at = 0, api = new FakeApi()) {
 }
 
 describe("the agent's maintenance", { timeout: 120_000 }, () => {
+  it("gives a declared user a working certificate in one pass after it was deleted by hand, and outlasts a new root", async () => {
+    await using cluster = await ManagedCluster.start(1);
+    const { run, connect } = createAgent(cluster);
+    const values = declare({}, true);
+    await run(values);
+    await cluster.connect().auth.users.delete("shop");
+    await run(values);
+    const { auth } = connect("shop");
+    await auth.disable();
+    await auth.users.delete("root");
+    await auth.users.add("root", { noPassword: true });
+    await auth.users.grant("root", ["root"]);
+    await auth.enable();
+    await run(values);
+    expect(await connect(createPass(new FakeApi(), cluster.member(0)).release.rootSecret).auth.users.list()).toEqual([
+      "root",
+      "shop",
+    ]);
+  });
+
   it("creates, changes and deletes a declared user, and leaves other users alone", async () => {
     await using cluster = await ManagedCluster.start(1);
     const { api, run, connect } = createAgent(cluster);

@@ -5,7 +5,14 @@ import { errorCode, errorMessage } from "../../base/error-values.js";
 import { utf8Path } from "../../base/files/file-names.js";
 import { isSystemError, openFailure } from "../../base/go/system-errors.js";
 import { type Bundle, formatBundle, parseCertificates } from "../../certificates/bundle.js";
-import { caFilePath, currentCa, readCaFile } from "../../certificates/ca-file.js";
+import {
+  accountsFilePath,
+  caFilePath,
+  currentCa,
+  findAccountId,
+  readAccounts,
+  readCaFile,
+} from "../../certificates/ca-file.js";
 import { createClientPair, createKey, type KeyPair, publicKeyOf, validFor } from "../../certificates/issue.js";
 import type { CallOptions, RawClient } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
@@ -42,7 +49,23 @@ export async function issueOnline(raw: RawClient, request: IssueRequest, options
 export async function issueOffline(dataDir: string, { user, ttlSeconds }: IssueRequest): Promise<Credentials> {
   const ca = readClientCa(dataDir);
   const validity = validFor(Number(ttlSeconds) * 1000, Date.now());
-  return { ca: ca.cert, ...(await createClientPair(ca, user === "" ? undefined : user, validity)) };
+  return {
+    ca: ca.cert,
+    ...(await createClientPair(ca, user === "" ? undefined : user, validity, readAccountId(dataDir, user))),
+  };
+}
+
+/** Returns the account id for a certificate that is signed offline. Throws OperationError. */
+export function readAccountId(dataDir: string, user: string): string | undefined {
+  const path = accountsFilePath(dataDir);
+  try {
+    return findAccountId(readAccounts(utf8Path(path)), user);
+  } catch (error) {
+    throw new OperationError(
+      "input",
+      `cannot read ${path}, which the member writes when it starts: ${errorMessage(error)}`,
+    );
+  }
 }
 
 function readClientCa(dataDir: string): KeyPair {

@@ -8,7 +8,7 @@ import type { Replica, WaitOptions } from "../replica/types.js";
 import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { AuditLog } from "./auth/audit-log.js";
-import type { Guard } from "./auth/guard.js";
+import type { AccountHooks, Guard } from "./auth/guard.js";
 import type { Passwords } from "./auth/passwords.js";
 import type { TokenProvider } from "./auth/tokens.js";
 import type { ApiLimits, TrustHandlers } from "./types.js";
@@ -26,6 +26,8 @@ export interface ApiDependencies {
   readonly logger: Logger;
   /** Creates the Trust service. Present only in a cluster that was created with `litecd init`. */
   readonly trust?: ((deps: GuardedDependencies) => TrustHandlers) | undefined;
+  /** Present together with `trust`. */
+  readonly accounts?: AccountHooks | undefined;
   /** Returns the leader's state of continuous backup. If absent, the Backup service reports that nothing is backed up. */
   readonly backupStatus?: ((check: boolean, options: WaitOptions) => Promise<BackupState>) | undefined;
   /** Reports the load of this member's clients. Absent in the simulator. */

@@ -1,5 +1,6 @@
 /** Checks client certificates against the trust document, after TLS has verified their signatures. */
 import { X509Certificate } from "node:crypto";
+import { getCommonName } from "../../serving/tls/certificate-names.js";
 import type { StateReader } from "../state/types.js";
 import { fingerprintOf, normalizeSerial, type TrustDocument } from "./trust-document.js";
 
@@ -10,17 +11,22 @@ export const caReplaced = "the certificate's CA was replaced";
 
 /**
  * Refuses revoked certificates. During a CA rotation, also refuses certificates of the previous CA that the cluster has no record of.
- * Otherwise a leaked key of that CA would give root access until the rotation is finished, and with that access the new keys.
+ * Otherwise a leaked key of that CA would give root access until the rotation is finished, and with that access the new keys. Other certificates
+ * without a record must have the id of their user's account, if it has one.
  */
-export function createClientCheck({ authorities, certificates }: TrustDocument): ClientCheck {
+export function createClientCheck({ authorities, certificates, accounts = [] }: TrustDocument): ClientCheck {
   const revoked = new Set(certificates.filter((record) => record.revoked).map(({ serial }) => serial));
   const recorded = new Set(certificates.map(({ fingerprint }) => fingerprint));
   const currentCa = new X509Certificate(authorities.current.client).publicKey;
+  const ids = new Map(accounts.map(({ user, id }) => [user, id]));
   return (certificate) => {
     const serial = normalizeSerial(certificate.serialNumber);
     if (revoked.has(serial)) return `certificate serial ${serial} revoked`;
-    if (recorded.has(fingerprintOf(certificate)) || certificate.verify(currentCa)) return undefined;
-    return caReplaced;
+    if (recorded.has(fingerprintOf(certificate))) return undefined;
+    if (!certificate.verify(currentCa)) return caReplaced;
+    const id = ids.get(getCommonName(certificate) ?? "");
+    if (id === undefined || certificate.subject.split("\n").includes(`OU=${id}`)) return undefined;
+    return `certificate serial ${serial} was signed before its user was added; issue a new one`;
   };
 }
 

@@ -24,6 +24,7 @@ import { openLogDatabase } from "../raft-log/log-store.js";
 import type { Identity } from "../raft-log/types.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import { createDirectory, syncDirectory } from "../sqlite/data-directory-files.js";
+import { withNewAccount } from "./accounts.js";
 import { createCas } from "./ca-rotation.js";
 import type { InitConfig } from "./config.js";
 import { deleteMemberDirectory, explainUnmanaged, memberIdOf, writeMemberFiles, writeSecretFile } from "./files.js";
@@ -69,7 +70,7 @@ export async function initCluster(options: ManagedOptions, init: InitConfig): Pr
     deleteMemberDirectory(memberDirectory(staged));
     const key = createKey();
     const identity = { clusterId: randomBytes(8).readBigUInt64BE(), memberId: memberIdOf(publicKeyOf(key)) };
-    const { document, token, bundle } = await createCredentials(config, ca);
+    const { document, token, bundle } = await createCredentials(config, ca, init);
     await prepareMember({ ...options, config: staged }, { init, identity, document });
     signal.throwIfAborted();
     await writeMemberFiles(dataDir, { member: { key }, ca });
@@ -99,7 +100,7 @@ async function openCas({ caKeys }: InitConfig): Promise<CaFile> {
 }
 
 /** Creates the first join token and root's certificate. Returns the contents of their files, and a document that lists both. */
-async function createCredentials({ advertiseClientUrls: endpoints }: ServerConfig, ca: CaFile) {
+async function createCredentials({ advertiseClientUrls: endpoints }: ServerConfig, ca: CaFile, { caKeys }: InitConfig) {
   const nowMs = systemClock.wallMs();
   const issuer = currentCa(ca, "client");
   const admin = await createClientPair(issuer, "root", validFor(clientValidityMs, nowMs));
@@ -111,6 +112,7 @@ async function createCredentials({ advertiseClientUrls: endpoints }: ServerConfi
     rotatedSeconds: ca.previous === undefined ? undefined : createdSeconds,
     tokens: [tokenRecord(token, { description, createdSeconds, expiresSeconds: 0 })],
     certificates: [certificateRecord(admin.cert, { user: "root", description, issuer: issuer.cert })],
+    listsAllDeleted: caKeys === undefined,
   };
   return { document, token: `${formatToken(token)}\n`, bundle: formatBundle({ endpoints, ca: issuer.cert, ...admin }) };
 }
@@ -179,13 +181,16 @@ async function planMember(
   return undefined;
 }
 
-/** The tokens, certificates and revocations in a snapshot carry over if their CAs do. */
+/** The tokens, certificates, revocations and account ids in a snapshot carry over if their CAs do. */
 async function storeTrust(replica: Replica, created: TrustDocument, wait: WaitOptions): Promise<void> {
-  const restored = new TrustStore(replica).local();
+  let restored = created.listsAllDeleted === true ? undefined : new TrustStore(replica).local();
+  if (restored !== undefined && replica.state.auth().user("root") === undefined)
+    restored = withNewAccount(restored, "root", true);
   const { tokens = [], certificates = [] } =
     restored === undefined ? {} : withAuthorities(restored, created.authorities);
   const document = {
     ...created,
+    accounts: restored?.accounts,
     tokens: [...tokens, ...created.tokens],
     certificates: [...certificates, ...created.certificates],
   };

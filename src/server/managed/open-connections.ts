@@ -12,6 +12,7 @@ interface CertificateHosts {
 export class OpenConnections {
   readonly #logger: Logger;
   readonly #certificates = new Map<Socket, X509Certificate>();
+  readonly #closing = new Set<string>();
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -41,12 +42,20 @@ export class OpenConnections {
     return [...used.values()];
   }
 
+  /** Whether the TCP connection from `remote` was rejected, but may still have calls to process. */
+  isClosing(remote: string): boolean {
+    return this.#closing.has(remote);
+  }
+
   /** Closes each connection for whose certificate `problem` returns a reason. */
   closeRejected(problem: (certificate: X509Certificate) => string | undefined): void {
     for (const [socket, certificate] of this.#certificates) {
       const reason = problem(certificate);
       if (reason === undefined) continue;
-      this.#logger.info("closed a connection", { "remote-addr": formatRemoteAddress(socket), reason });
+      const remote = formatRemoteAddress(socket);
+      this.#logger.info("closed a connection", { "remote-addr": remote, reason });
+      if (socket.remoteAddress !== undefined) this.#closing.add(remote);
+      socket.once("close", () => this.#closing.delete(remote));
       this.#certificates.delete(socket);
       socket.destroy();
     }

@@ -6,6 +6,7 @@ import type { Member } from "../member/member.js";
 import { storeOwnAddress } from "../member/own-address.js";
 import { Admissions } from "../replica/membership/admissions.js";
 import type { RunningExtension } from "../server.js";
+import { Accounts } from "./accounts.js";
 import { CaRotation } from "./ca-rotation.js";
 import { CaSync } from "./ca-sync.js";
 import { isDeletedUser } from "./client-check.js";
@@ -69,6 +70,18 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
     }
   };
   let swept: { document?: TrustDocument | undefined; generation?: number; atMs: number } = { atMs: 0 };
+  const sweep = (): void => {
+    const now = { document: store.local(), generation: certificates.ca.generation, atMs: clock.monotonicMs() };
+    if (
+      now.document === swept.document &&
+      now.generation === swept.generation &&
+      now.atMs - swept.atMs < sweepIntervalMs
+    )
+      return;
+    swept = now;
+    ports.closeRejected(clock.wallMs());
+  };
+  const accounts = new Accounts({ replica, store, dataDir, clients, sweep });
   let address: "done" | "again" = "again";
   const loops = [
     repeat(async () => {
@@ -80,24 +93,18 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
       return address === "again" ? addressRetryMs : sweepIntervalMs;
     }),
     repeat(async () => {
+      await accounts.save();
       const wanted = store.local()?.authorities;
       return wanted === undefined || (await sync.follow(wanted)) ? checkIntervalMs : keyRetryMs;
     }),
     repeat(async () => {
-      const now = { document: store.local(), generation: certificates.ca.generation, atMs: clock.monotonicMs() };
-      if (
-        now.document !== swept.document ||
-        now.generation !== swept.generation ||
-        now.atMs - swept.atMs >= sweepIntervalMs
-      ) {
-        swept = now;
-        ports.closeRejected(clock.wallMs());
-      }
+      sweep();
       await certificates.renewIfDue();
       return checkIntervalMs;
     }),
   ];
   return {
+    accounts,
     trust: (deps) => createTrustService({ ...deps, store, rotation, certificates, clients }),
     stop: async () => {
       stopping.abort();

@@ -3,7 +3,7 @@
  * private keys and no secrets. Times are Unix times in seconds.
  */
 import { X509Certificate } from "node:crypto";
-import type { Authorities, CaFile } from "../../certificates/ca-file.js";
+import type { Account, Authorities, CaFile } from "../../certificates/ca-file.js";
 import { keyDigest } from "../../certificates/issue.js";
 import { getLifetime, unrevoked, withoutReplaced } from "../../certificates/lifetime.js";
 import { type JoinToken, secretDigest } from "./join-token.js";
@@ -14,6 +14,10 @@ export interface TrustDocument {
   readonly rotatedSeconds?: number | undefined;
   readonly tokens: readonly TokenRecord[];
   readonly certificates: readonly CertificateRecord[];
+  /** Since member version 3.9; see accounts.ts. */
+  readonly accounts?: readonly Account[] | undefined;
+  /** Whether `accounts` has every user that was deleted under these CAs. Not so after an upgrade, or a restore with the same CAs. */
+  readonly listsAllDeleted?: boolean | undefined;
 }
 
 export interface TokenRecord {

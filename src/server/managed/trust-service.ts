@@ -2,7 +2,7 @@
 import { createPublicKey, type KeyObject, type X509Certificate } from "node:crypto";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { currentCa } from "../../certificates/ca-file.js";
+import { currentCa, findAccountId } from "../../certificates/ca-file.js";
 import { clientValidityMs, issueCertificate, validFor } from "../../certificates/issue.js";
 import { truncateForLog } from "../../runtime/client-logging.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
@@ -116,6 +116,7 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
           ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
           publicKey,
           commonName: user === "" ? undefined : user,
+          accountId: findAccountId(document.accounts, user),
           hosts: [],
           usages: ["client"],
         });

@@ -43,7 +43,7 @@ export class TrustStore {
 
   /**
    * Replaces the document with the result of `edit`. After a conflict, which means that a change through another member succeeded, `edit`
-   * runs again. Rejects with a WireError, or with `edit`'s error.
+   * runs again. Nothing is written if `edit` returns its argument. Rejects with a WireError, or with `edit`'s error.
    */
   change(
     edit: (document: TrustDocument) => TrustDocument | Promise<TrustDocument>,
@@ -54,6 +54,7 @@ export class TrustStore {
         await this.latest(options);
         const [before, expectedVersion] = [this.local() as TrustDocument, BigInt(this.#version)];
         const document = await edit(before);
+        if (document === before) return document;
         const value = { expectedVersion, document: JSON.stringify(document) };
         try {
           await this.#replica.propose({ $case: "trustSet", value }, { signal: options.signal });

@@ -75,10 +75,15 @@ interface ChangeResponse {
 }
 
 async function proposeAuthChange(
-  { replica, guard, audit }: GuardedDependencies,
+  deps: GuardedDependencies,
   op: AuthChange,
   context: CallContext,
 ): Promise<ChangeResponse> {
+  const { replica, guard, audit, accounts } = deps;
+  if (accounts !== undefined && (op.$case === "userAdd" || op.$case === "userDelete") && op.value.name !== "") {
+    await assertAdmin(deps, context);
+    await accounts[op.$case === "userAdd" ? "beforeAdd" : "beforeDelete"](op.value.name, context);
+  }
   const caller = await guard.caller(context);
   const options = new CallOptions(context, caller);
   const { revision } = await audit.record(describeAuthChange(op), { caller, context }, () =>

@@ -9,7 +9,7 @@
  */
 import { Code, status, WireError } from "../../../../proto/status.js";
 import type { CallContext } from "../../../serving/grpc/handler-types.js";
-import type { Replica } from "../../replica/types.js";
+import type { Replica, WaitOptions } from "../../replica/types.js";
 import { anonymousCaller, type Caller, type KeyRange } from "../../state/auth/auth-types.js";
 import type { WatchPermission } from "../../watch/watcher.js";
 import type { TokenProvider } from "./tokens.js";
@@ -20,11 +20,27 @@ const certificateRequired = {
   message: "authentication is disabled, so a client needs a certificate; to use passwords, run 'litectl auth enable'",
 };
 
+/** Ties client certificates to accounts. The caller of the first two must be an administrator, and they reject with a WireError. */
+export interface AccountHooks {
+  beforeAdd(user: string, options: WaitOptions): Promise<void>;
+  beforeDelete(user: string, options: WaitOptions): Promise<void>;
+  /** Whether the connection from `remote` has a certificate that is no longer accepted. */
+  isCutOff(remote: string): boolean;
+}
+
+interface GuardParts {
+  readonly replica: Replica;
+  readonly tokens: TokenProvider;
+  readonly accounts?: AccountHooks | undefined;
+}
+
 export class Guard {
   private readonly replica: Replica;
   private readonly tokens: TokenProvider;
+  private readonly accounts: AccountHooks | undefined;
 
-  constructor({ replica, tokens }: { readonly replica: Replica; readonly tokens: TokenProvider }) {
+  constructor({ replica, tokens, accounts }: GuardParts) {
+    this.accounts = accounts;
     this.replica = replica;
     this.tokens = tokens;
   }
@@ -36,6 +52,7 @@ export class Guard {
    */
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.replica.state.auth();
+    if (this.accounts?.isCutOff(context.remote) === true) throw new WireError(status.PermissionDenied);
     // Parsing the metadata takes time, and is not needed without authentication.
     const token = auth.enabled ? sentToken(context) : undefined;
     // A call whose credentials are missing or invalid is counted under its address.
@@ -62,7 +79,16 @@ export class Guard {
       user === undefined ? anonymousCaller : { kind: "user", name: user, authRevision: Number.MAX_SAFE_INTEGER };
     // Copy the keys, so that the watcher does not keep the buffer of its request in memory.
     const copy = { key: new Uint8Array(range.key), rangeEnd: new Uint8Array(range.rangeEnd) };
-    return readPermission(this.replica, lasting, copy, caller.kind === "user" && sentToken(context) !== undefined);
+    const check = readPermission(
+      this.replica,
+      lasting,
+      copy,
+      caller.kind === "user" && sentToken(context) !== undefined,
+    );
+    const [accounts, { remote }] = [this.accounts, context];
+    if (accounts === undefined) return check;
+    // A snapshot from the leader can replace the user by a later one of the same name.
+    return (update) => (accounts.isCutOff(remote) ? new WireError(status.PermissionDenied) : check(update));
   }
 
   /** Rejects unless the caller has the root role in this member's local state. */
