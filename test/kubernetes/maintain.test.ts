@@ -40,10 +40,7 @@ describe("the agent's maintenance", { timeout: 120_000 }, () => {
     await auth.users.grant("root", ["root"]);
     await auth.enable();
     await run(values);
-    expect(await connect(createPass(new FakeApi(), cluster.member(0)).release.rootSecret).auth.users.list()).toEqual([
-      "root",
-      "shop",
-    ]);
+    expect(await connect("root").auth.users.list()).toEqual(["root", "shop"]);
   });
 
   it("creates, changes and deletes a declared user, and leaves other users alone", async () => {

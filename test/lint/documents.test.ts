@@ -19,7 +19,8 @@ function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
   // These files are in a member's data directory.
   return quoted.filter(
-    (path) => !path.startsWith("/") && !/(?:origin|revision-history|peer-moves|admin|ca|member)\.json$/.test(path),
+    (path) =>
+      !path.startsWith("/") && !/(?:origin|revision-history|peer-moves|accounts|admin|ca|member)\.json$/.test(path),
   );
 }
 

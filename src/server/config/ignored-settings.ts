@@ -125,7 +125,7 @@ function isHonoured(
   if (rule === undefined || (/^backup-(?!url)/.test(flag) && values["backup-url"] === "")) return true;
   // A template with an unset variable must not turn encryption off.
   if (text === "") return flag !== "backup-recipient" || values[flag].length > 0;
-  if (isGuess) return /^(false|no|off|0)$/i.test(text) || !["", "false"].includes(String(values[flag]));
+  if (isGuess) return /^(false|no|off|0)$/i.test(text) || [values[flag]].flat().some(Boolean);
   const [wanted, target] = [new Settings(), { kind: "flag", flag, spelling: flag } as const];
   try {
     if (fileValue === undefined) wanted.setText(target, text);

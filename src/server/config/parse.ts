@@ -211,7 +211,9 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
       if (name === "help" || name === "h") return "help";
       if (name === "version") return "version";
     }
-    if (!obsoleteFlags.has(name)) setArgument(name, text, rest, settings);
+    // Ignoring the file would start a member without its settings or its data.
+    const namesFile = (name === "config" || name === "snapshot") && !/^(true|false|)$/.test(text ?? "");
+    if (!obsoleteFlags.has(name) || namesFile) setArgument(name, text, rest, settings);
   }
   if (rest[0] === "init" || rest[0] === "join")
     throw new ConfigError(`${rest[0]} must come first: litecd ${rest[0]} [flags]`);

@@ -9,8 +9,7 @@ import type { FlagName } from "../config/flags.js";
 import type { ManagedValues } from "../config/managed-flags.js";
 import { type ConfigSources, type ParsedConfig, parseConfigWith, reportingErrors } from "../config/parse.js";
 import { ConfigError, type Settings } from "../config/settings.js";
-import { type Arguments, type Command, splitArguments } from "./arguments.js";
-import { commandHelp } from "./help.js";
+import { type Arguments, type Command, commandHelp, splitArguments } from "./arguments.js";
 import { namePattern } from "./join-protocol.js";
 import { tokenVariable } from "./join-token.js";
 

@@ -99,6 +99,8 @@ describe("a command line", () => {
 
   it("silently accepts flags from very old etcd versions", () => {
     expect(warningsOf("--force --snapshot=true -v --peer-election-timeout=1 --name a")).toEqual([]);
+    expect(errorOf("--config=c.yaml")).toContain("2 unknown flag --config; did you mean --config-file?");
+    expect(errorOf("--snapshot=s.db")).toContain("2 --snapshot requires litecd init");
     expect(configOf("-v --name a").name).toBe("a");
   });
 

@@ -109,21 +109,24 @@ describe("a setting that protects the member", () => {
   });
 });
 
+function addMember(dataDir: string): void {
+  mkdirSync(join(dataDir, "member"), { recursive: true });
+  for (const name of ["raft.db", "state-1.db"]) writeFileSync(join(dataDir, "member", name), "");
+}
+
+const check = (ignored: string, dataDir: string): void =>
+  assertUsable(configOf(withFile, { ...file(`data-dir: ${dataDir}`), env: { ETCD_DATA_DIR: ignored } }));
+
+function directories(): { readonly used: string; readonly empty: string } {
+  const root = mkdtempSync(join(tmpdir(), "litecd-ignored-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const [used, empty] = [join(root, "used.etcd"), join(root, "empty")];
+  addMember(used);
+  mkdirSync(empty);
+  return { used, empty };
+}
+
 describe("an ignored data directory", () => {
-  function directories(): { readonly used: string; readonly empty: string } {
-    const root = mkdtempSync(join(tmpdir(), "litecd-ignored-"));
-    onTestFinished(() => rmSync(root, { recursive: true }));
-    const [used, empty] = [join(root, "used.etcd"), join(root, "empty")];
-    addMember(used);
-    mkdirSync(empty);
-    return { used, empty };
-  }
-
-  function addMember(dataDir: string): void {
-    mkdirSync(join(dataDir, "member"), { recursive: true });
-    for (const name of ["raft.db", "state-1.db"]) writeFileSync(join(dataDir, "member", name), "");
-  }
-
   it("stops a member without data from starting while it holds a member", () => {
     const { used, empty } = directories();
     const inFile = file(`data-dir: ${empty}`);
@@ -140,8 +143,6 @@ describe("an ignored data directory", () => {
 
   it("does not matter if it is empty, or if the directory in effect has data", () => {
     const { used, empty } = directories();
-    const check = (ignored: string, dataDir: string): void =>
-      assertUsable(configOf(withFile, { ...file(`data-dir: ${dataDir}`), env: { ETCD_DATA_DIR: ignored } }));
     expect(() => check(empty, join(empty, "new"))).not.toThrow();
     expect(() => check(`${used}/`, used)).not.toThrow();
     addMember(empty);
