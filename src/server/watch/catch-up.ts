@@ -10,8 +10,8 @@ import { HeldChanges } from "./held-changes.js";
 import type { RevisionEvents } from "./revision-events.js";
 import {
   EventBatch,
-  type NotAdded,
   ordinaryChangesMax,
+  type SelectedEvents,
   WatchedChange,
   type Watcher,
   type WatchLimits,
@@ -44,10 +44,7 @@ export interface Block {
   readonly readsUnswept: boolean;
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
-  /**
-   * The block's keys in sorted order, for range lookups. Computed lazily, and only for a large block from which events are selected more
-   * than once.
-   */
+  /** The block's keys in sorted order, for range lookups. Computed lazily, and not for a block that only one watcher uses. */
   sortedKeys: readonly KeyText[] | undefined;
   /** The events that were last selected from this block. Only one selection is cached, because a selection can be as large as the block. */
   last: { readonly need: CatchUpNeed; readonly portion: SelectedEvents } | undefined;
@@ -55,20 +52,13 @@ export interface Block {
   selectedBytes: number;
 }
 
-/** A watcher's part of a block: its events up to and including revision `through`. */
-export interface SelectedEvents {
-  readonly batch: EventBatch;
-  readonly through: number;
-  /** Set if the watcher's events of the revision after `through` could not be added. */
-  readonly nextNotAdded?: NotAdded;
-}
-
 const blocksMax = 8;
 /** Estimated memory of a change in a block, excluding its key and value. */
 const changeOverheadBytes = 512;
 
-/** Whether a block has all of a watcher's events. */
-export function serves({ held, readsUnswept }: Block, watcher: Watcher): boolean {
+/** Whether a block has a watcher's next revision, and all of its events. */
+export function serves({ from, through, held, readsUnswept }: Block, watcher: Watcher): boolean {
+  if (watcher.next < from || watcher.next > through) return false;
   return (readsUnswept || watcher.isDelayed !== true) && (held?.complete.has(watcher) ?? true);
 }
 
@@ -91,15 +81,17 @@ export class CatchUpReader {
     this.work = work;
   }
 
+  cachedBlockFor(watcher: Watcher): Block | undefined {
+    return this.blocks.find((block) => serves(block, watcher));
+  }
+
   /**
-   * Returns a block with the next revision of a watcher that is behind. Returns undefined if that revision is in the future or compacted, or
-   * if other streams should go first.
+   * Reads a block that starts at the next revision of a watcher that is behind. `scale` reduces the block's size. Returns undefined if that
+   * revision is in the future or compacted, or if other streams should go first.
    */
-  *blockFor(watcher: Watcher): Work<Block | undefined> {
+  *readBlockFor(watcher: Watcher, scale: number): Work<Block | undefined> {
     const from = watcher.next;
     const { state } = this.source;
-    const known = this.blocks.find((block) => block.from <= from && from <= block.through && serves(block, watcher));
-    if (known !== undefined) return known;
     // A new block would evict the block that had no space for this watcher, before the streams in the queue have used it.
     if (this.blocks[0]?.held?.leftOut.delete(watcher) === true) return undefined;
     // Read `head` before reading the changes, so that the read cannot miss a change at or below `head`. A concurrent write can only add
@@ -108,7 +100,7 @@ export class CatchUpReader {
     if (from > head) return undefined;
     const content = new BlockContent();
     for (let at: ChangePosition | undefined = { revision: from, position: 0 }; at !== undefined; ) {
-      const page = this.readPage(at, content, watcher);
+      const page = this.readPage(at, content, watcher, scale);
       if (page === undefined) return undefined;
       const cost = content.add(page);
       // A block ends only with a revision, which can be as large as the whole store.
@@ -144,13 +136,14 @@ export class CatchUpReader {
     { revision, position }: ChangePosition,
     content: BlockContent,
     { isDelayed }: Watcher,
+    scale: number,
   ): readonly RevisionChanges[] | undefined {
     const { blockRevisionsMax, blockBytesMax } = this.limits;
     const revisionsMax = blockRevisionsMax - content.revisionsBefore(revision);
     const page = { ...this.pageAt(position), readsUnswept: isDelayed };
     const { state } = this.source;
     try {
-      return state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page);
+      return state.changesSince(revision, revisionsMax, scale * blockBytesMax - content.bytes, page);
     } catch (error) {
       // Checking in advance is not enough, because another thread can compact at any time.
       if (isCompacted(error)) return undefined;
@@ -267,7 +260,7 @@ export function* selectEvents(block: Block, need: CatchUpNeed, selector: Selecto
       block.selectedBytes = 0;
     }
     block.last = { need, portion: yield* collectEvents(block, need, selector) };
-    block.selectedBytes += block.last.portion.batch.sizeBytes;
+    block.selectedBytes += block.last.portion.batch?.sizeBytes ?? 0;
   }
   return block.last.portion;
 }
@@ -309,16 +302,25 @@ function* collectEvents(
  */
 const narrowChangesMax = 500;
 
+/** Whether any key in the interval has changed in the block. */
+export function hasChanges(block: Block, interval: Interval, budget: Budget): boolean {
+  if (isSingleKey(interval)) return block.byKey.has(interval.start);
+  const keys = sortedKeys(block, budget);
+  const first = keys[lowerBound(keys, interval.start)];
+  return first !== undefined && contains(interval, first);
+}
+
+function sortedKeys(block: Block, budget: Budget): readonly KeyText[] {
+  if (block.sortedKeys === undefined) budget.spend(costs.sortKey * block.byKey.size);
+  return (block.sortedKeys ??= [...block.byKey.keys()].toSorted());
+}
+
 /** Returns the changes that may be in the interval, in order. The result can include changes outside the interval. */
 function candidatesFor(block: Block, interval: Interval, budget: Budget): readonly BlockChange[] {
   const { changes, byKey } = block;
   if (isSingleKey(interval)) return byKey.get(interval.start) ?? [];
   if (changes.length <= narrowChangesMax || block.last === undefined) return changes;
-  if (block.sortedKeys === undefined) {
-    block.sortedKeys = [...byKey.keys()].toSorted();
-    budget.spend(costs.sortKey * byKey.size);
-  }
-  const { sortedKeys: keys } = block;
+  const keys = sortedKeys(block, budget);
   const found: BlockChange[] = [];
   for (
     let at = lowerBound(keys, interval.start), key = keys[at];

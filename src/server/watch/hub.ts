@@ -12,6 +12,7 @@ import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
+import { UnsentEvents } from "./unsent-events.js";
 import { type AuthUpdate, defaultWatchLimits, ordinaryChangesMax, type Watcher, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";
@@ -31,6 +32,8 @@ export interface WatchHubOptions {
 
 export interface WatchStats extends Readonly<WatchTally> {
   readonly streams: number;
+  /** Watchers that are behind (unsynced). */
+  readonly slowWatchers: number;
 }
 
 /** Estimated memory use of an undelivered change, excluding its key and value. */
@@ -87,7 +90,9 @@ export class WatchHub {
       events: new RevisionEvents({ limits, schedule: options.schedule, onFreed: () => this.retryBlocked() }),
       clock: options.clock,
       limits,
-      tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
+      tally: { watchers: 0, pendingEvents: 0 },
+      unsent: new UnsentEvents(limits),
+      behind: new Set(),
       deliveredRevision: () => this.deliveredRevision,
       startedRevision: () => this.startedRevision,
       appliedRevision: () => this.lastApplied,
@@ -157,7 +162,7 @@ export class WatchHub {
   }
 
   stats(): WatchStats {
-    return { streams: this.streams.size, ...this.host.tally };
+    return { streams: this.streams.size, slowWatchers: this.host.behind.size, ...this.host.tally };
   }
 
   /**
@@ -166,13 +171,13 @@ export class WatchHub {
    */
   needsHistory(compactRevision: number): boolean {
     if (!this.deliveries.isIdle && this.deliveredRevision < compactRevision) return true;
-    if (this.host.tally.slowWatchers === 0) return false;
+    if (this.host.behind.size === 0) return false;
     const swept = this.options.source.state.sweptRevision();
     return this.behindWatchers().some(({ isDelayed, next }) => isDelayed && swept < next && next <= compactRevision);
   }
 
   private behindWatchers(): Watcher[] {
-    return [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]);
+    return [...this.host.behind];
   }
 
   private scheduleContentionTick(contention: Contention): void {

@@ -9,16 +9,17 @@ import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys/keys.js";
 import type { Contention } from "../../serving/watch-contention.js";
 import { allWatchersId } from "../../serving/watch-events.js";
-import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
-import type { RevisionEvents } from "./revision-events.js";
+import type { CatchUpReader } from "./catch-up.js";
+import { type CatchUpHost, catchUpStep } from "./catch-up-step.js";
+import type { BatchUsage } from "./unsent-events.js";
 import type {
   AuthUpdate,
   EventBatch,
   EventSink,
   NotAdded,
+  SelectedEvents,
   SharedEvents,
   Watcher,
-  WatchLimits,
   WatchOptions,
 } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
@@ -55,18 +56,15 @@ export interface EventsMessage {
   readonly fragment: boolean;
   /** Approximate size of the encoded events. */
   readonly sizeBytes: number;
+  readonly usage: BatchUsage;
   /** Set if the events count against the limit for all streams. */
   shared: SharedEvents | undefined;
 }
 
 /** State that the hub shares with all streams. */
-export interface SharedStreamState {
-  readonly source: WatchSource;
+export interface SharedStreamState extends CatchUpHost {
   readonly index: WatcherIndex;
-  readonly readers: Readonly<Record<"ordinary" | "bulk", CatchUpReader>>;
-  readonly events: RevisionEvents;
   readonly clock: Timers;
-  readonly limits: WatchLimits;
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
   deliveredRevision(): number;
@@ -86,8 +84,6 @@ export interface SharedStreamState {
 /** Totals over all streams, for metrics. */
 export interface WatchTally {
   watchers: number;
-  /** Watchers that are behind (unsynced). */
-  slowWatchers: number;
   /** Queued events. */
   pendingEvents: number;
 }
@@ -98,8 +94,7 @@ export class WatchStream implements EventSink {
   /** Called on each tick of a contention in which this stream's unsent events block another watcher. */
   onBlocking: ((contention: Contention) => void) | undefined;
   private readonly watchers = new Map<bigint, Watcher>();
-  /** Only this stream may change the set. */
-  readonly behindWatchers: Set<Watcher> = new Set();
+  private readonly behindWatchers = new Set<Watcher>();
   /** The watchers that are behind, and cannot catch up before large messages of other watchers are sent. */
   private readonly blockedWatchers = new Set<Watcher>();
   /**
@@ -109,8 +104,10 @@ export class WatchStream implements EventSink {
   private readonly compactedIds = new Set<bigint>();
   private queue: WatchMessage[] = [];
   private queuedBytes = 0;
-  /** The shared events of the message that was taken last. */
-  private sending: SharedEvents | undefined;
+  /** The events of the message that was taken last. */
+  private sending: Pick<EventsMessage, "shared" | "usage"> | undefined;
+  /** The size of the queued events and of `sending`. */
+  private unsentBytes = 0;
   private nextId = 0n;
   /** The running catch-up steps: at most one for the ordinary watchers, and one for the bulk watchers. */
   private readonly catchUpJobs = new Map<CatchUpReader, Work>();
@@ -129,7 +126,7 @@ export class WatchStream implements EventSink {
 
   get full(): boolean {
     const { queueMessagesMax, queueBytesMax } = this.host.limits;
-    return this.queue.length >= queueMessagesMax || this.queuedBytes >= queueBytesMax;
+    return this.queue.length >= queueMessagesMax || this.queuedBytes >= this.host.unsent.scale * queueBytesMax;
   }
 
   /** Whether any watcher must catch up from the state, and can do so now; see {@link catchUp}. */
@@ -144,7 +141,9 @@ export class WatchStream implements EventSink {
 
   /** Whether an unsent message counts against the limit for all streams. */
   get holdsSharedEvents(): boolean {
-    return this.sending !== undefined || this.queue.some((one) => one.kind === "events" && one.shared !== undefined);
+    return (
+      this.sending?.shared !== undefined || this.queue.some((one) => one.kind === "events" && one.shared !== undefined)
+    );
   }
 
   /** Whether a step of {@link catchUp} is running, and no other can start. `onReady` is called when the step ends. */
@@ -227,8 +226,9 @@ export class WatchStream implements EventSink {
   /** Dequeues the next message to send. Call only once the previous message is sent. */
   take(): WatchMessage | undefined {
     const message = this.queue.shift();
-    if (this.sending !== undefined) this.host.events.release(this.sending);
-    this.sending = message?.kind === "events" ? message.shared : undefined;
+    if (this.sending?.shared !== undefined) this.host.events.release(this.sending.shared);
+    if (this.sending !== undefined) this.countUnsent(this.sending.usage, -1);
+    this.sending = message?.kind === "events" ? { shared: message.shared, usage: message.usage } : undefined;
     if (message?.kind === "events") {
       this.queuedBytes -= message.sizeBytes;
       this.host.tally.pendingEvents -= message.events.length;
@@ -259,6 +259,23 @@ export class WatchStream implements EventSink {
     watcher.isBulk = reason === "bulk";
     watcher.isDelayed = true;
     this.fallBehind(watcher, revision);
+  }
+
+  acceptsMissed(watcher: Watcher): boolean {
+    const { unsent, limits } = this.host;
+    return !this.full && this.unsentBytes < unsent.scale * limits.queueBytesMax && !this.blockedWatchers.has(watcher);
+  }
+
+  addMissed(watcher: Watcher, head: number, { batch, through, nextNotAdded }: SelectedEvents): void {
+    // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
+    if (!this.behindWatchers.has(watcher) || (batch !== undefined && this.revokeIfDenied(watcher))) return;
+    if (through >= watcher.next) endWait(watcher);
+    watcher.next = through + 1;
+    watcher.isBulk = nextNotAdded === "bulk" || (nextNotAdded === "blocked" && watcher.isBulk === true);
+    if (batch !== undefined && batch.events.length > 0) this.pushEvents(watcher, head, batch);
+    if (nextNotAdded === "oversized") this.cancelOversized(watcher, watcher.next);
+    else if (nextNotAdded === "blocked") this.block(watcher);
+    else this.updateSyncState(watcher);
   }
 
   /** Lets the blocked watchers try to catch up again. */
@@ -303,40 +320,14 @@ export class WatchStream implements EventSink {
 
   private *runCatchUp(reader: CatchUpReader, onError: (error: unknown) => void): Work {
     try {
-      yield* this.readMissed(reader);
+      this.cancelCompacted();
+      const waiting = this.unblocked(reader === this.host.readers.bulk).toSorted((a, b) => a.next - b.next);
+      yield* catchUpStep(this.host, reader, waiting.slice(0, this.host.limits.stepWatchersMax));
     } catch (error) {
       onError(error);
     }
     this.catchUpJobs.delete(reader);
     this.onReady();
-  }
-
-  /** Queues the missed events of the watchers that are behind. The client may cancel a watcher whenever this generator yields. */
-  private *readMissed(reader: CatchUpReader): Work {
-    const { limits, events, readers } = this.host;
-    const selector = { limits, events, work: reader.work, isBulk: reader === readers.bulk };
-    this.cancelCompacted();
-    const waiting = this.unblocked(selector.isBulk)
-      .toSorted((a, b) => a.next - b.next)
-      .slice(0, limits.stepWatchersMax);
-    const oldest = waiting[0];
-    if (oldest === undefined || this.full) return;
-    const block = yield* reader.blockFor(oldest);
-    for (const watcher of waiting) {
-      if (block === undefined || watcher.next > block.through || this.full) break;
-      if (!serves(block, watcher)) continue;
-      const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, selector);
-      // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
-      if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
-      if (through >= watcher.next) endWait(watcher);
-      watcher.next = through + 1;
-      watcher.isBulk = nextNotAdded === "bulk" || (nextNotAdded === "blocked" && selector.isBulk);
-      if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
-      if (nextNotAdded === "oversized") this.cancelOversized(watcher, watcher.next);
-      else if (nextNotAdded === "blocked") this.block(watcher);
-      else this.updateSyncState(watcher);
-    }
   }
 
   private nextReader(): CatchUpReader | undefined {
@@ -399,7 +390,7 @@ export class WatchStream implements EventSink {
     watcher.next = next;
     if (this.behindWatchers.has(watcher)) return;
     this.behindWatchers.add(watcher);
-    this.host.tally.slowWatchers += 1;
+    this.host.behind.add(watcher);
     this.onReady();
   }
 
@@ -414,8 +405,9 @@ export class WatchStream implements EventSink {
   }
 
   private leaveBehind(watcher: Watcher): void {
-    if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
-    if (this.host.tally.slowWatchers === 0) for (const reader of Object.values(this.host.readers)) reader.clearCache();
+    this.behindWatchers.delete(watcher);
+    this.host.behind.delete(watcher);
+    if (this.host.behind.size === 0) for (const reader of Object.values(this.host.readers)) reader.clearCache();
   }
 
   /** Returns true if the watcher was cancelled. */
@@ -447,13 +439,21 @@ export class WatchStream implements EventSink {
     }
   }
 
-  private pushEvents(watcher: Watcher, revision: number, { events, sizeBytes, shared }: EventBatch): void {
+  private pushEvents(watcher: Watcher, revision: number, { events, sizeBytes, usage, shared }: EventBatch): void {
     if (shared !== undefined) this.host.events.retain(shared);
     watcher.quiet = false;
     this.queuedBytes += sizeBytes;
+    this.countUnsent(usage, 1);
     this.host.tally.pendingEvents += events.length;
     const { fragment } = watcher.options;
-    this.push({ kind: "events", watchId: watcher.id, revision, events, fragment, sizeBytes, shared });
+    this.push({ kind: "events", watchId: watcher.id, revision, events, fragment, sizeBytes, usage, shared });
+  }
+
+  private countUnsent(usage: BatchUsage, messages: 1 | -1): void {
+    const before = this.unsentBytes;
+    this.unsentBytes += messages * usage.bytes;
+    if (before === 0 || this.unsentBytes === 0) this.host.unsent.holders += messages;
+    this.host.unsent.count(usage, messages);
   }
 
   private push(message: WatchMessage): void {

@@ -4,6 +4,7 @@ import type { WireError } from "../../../proto/status.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys/keys.js";
 import { encodeEventsCached, eventBytes, pairBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
+import type { BatchUsage } from "./unsent-events.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** Options of a watch create request. */
@@ -35,12 +36,25 @@ export type AuthUpdate = ReadonlySet<string> | "snapshot";
  */
 export type WatchPermission = (update?: AuthUpdate) => WireError | undefined;
 
-/** Receives a watcher's live events. */
+/** Receives a watcher's events. */
 export interface EventSink {
   /** Queues all events of one revision for a watcher, or marks the watcher as behind if the queue is full. */
   offer(watcher: Watcher, revision: number, batch: EventBatch): void;
   /** Cancels a watcher whose events of this revision are oversized, or marks it as behind for any other reason. */
   withhold(watcher: Watcher, revision: number, reason: NotAdded): void;
+  /** Whether missed events can be queued for a watcher now. */
+  acceptsMissed(watcher: Watcher): boolean;
+  /** Queues a watcher's missed events, and advances the watcher. `head` is the revision for the message's header. */
+  addMissed(watcher: Watcher, head: number, events: SelectedEvents): void;
+}
+
+/** A watcher's part of a block: its events up to and including revision `through`. */
+export interface SelectedEvents {
+  /** Absent if no key of the watcher has changed. */
+  readonly batch?: EventBatch;
+  readonly through: number;
+  /** Set if the watcher's events of the revision after `through` could not be added. */
+  readonly nextNotAdded?: NotAdded;
 }
 
 export interface Watcher {
@@ -138,15 +152,19 @@ export type NotAdded = "oversized" | "blocked" | "bulk";
 /** The events of one message. Several watchers may get the same batch. */
 export class EventBatch {
   readonly events: Event[] = [];
-  /** Sum of {@link eventBytes}. */
-  sizeBytes = 0;
+  /** `bytes` is the sum of {@link eventBytes}. */
+  readonly usage: BatchUsage = { bytes: 0, messages: 0 };
   /** Set if the last revision of the batch is large. */
   shared: SharedEvents | undefined;
+
+  get sizeBytes(): number {
+    return this.usage.bytes;
+  }
 
   /** Adds an event, and returns the estimated cost of building it. */
   add(event: Event): number {
     this.events.push(event);
-    this.sizeBytes += eventBytes(event);
+    this.usage.bytes += eventBytes(event);
     const { prevKv } = event;
     return prevKv === undefined ? costs.buildEvent : costs.readPrevious + costs.byte * prevKv.value.length;
   }
@@ -201,6 +219,8 @@ export interface WatchLimits {
   readonly queueMessagesMax: number;
   /** Maximum bytes of queued events per stream. The last queued message may exceed the limit. */
   readonly queueBytesMax: number;
+  /** Size of the unsent events of all streams, above which queues, blocks and catch-up messages shrink. */
+  readonly unsentBytesMax: number;
   /**
    * Maximum number of revisions in a catch-up block, and therefore in one message. A block is one read of the changes that a watcher has
    * missed.
@@ -217,7 +237,7 @@ export interface WatchLimits {
   readonly revisionBytesMax: number;
   /** Maximum duration of that wait. The watcher is then cancelled. Streams that block it are reset long before. */
   readonly blockedMsMax: number;
-  /** Maximum watchers served by one catch-up step. */
+  /** Maximum watchers of its own stream that a catch-up step serves first. */
   readonly stepWatchersMax: number;
   /** Maximum estimated work before yielding to the event loop; see `costs`. */
   readonly sliceCostMax: number;
@@ -231,6 +251,7 @@ export interface WatchLimits {
 export const defaultWatchLimits: WatchLimits = {
   queueMessagesMax: 128,
   queueBytesMax: 4 * 1024 * 1024,
+  unsentBytesMax: 32 * 1024 * 1024,
   blockRevisionsMax: 1000,
   blockBytesMax: 16 * 1024 * 1024,
   catchUpMessageBytesMax: 4 * 1024 * 1024,

@@ -20,6 +20,8 @@ export interface Budget {
  */
 export const costs = {
   skipChange: 0.1,
+  skipWatcher: 0.3,
+  serveWatcher: 5,
   sortKey: 0.5,
   matchChange: 2,
   readChange: 4,

@@ -211,6 +211,7 @@ class Run {
     this.fixture = new HubFixture({
       queueMessagesMax: 3,
       queueBytesMax: 400,
+      unsentBytesMax: 600,
       blockRevisionsMax: 4,
       blockBytesMax: 14,
       catchUpMessageBytesMax: 250,
