@@ -8,7 +8,7 @@ import { Code, WireError } from "../../../proto/status.js";
 export interface LoadLimits {
   /** Maximum bytes of partial messages and queued requests. A call that exceeds this limit fails. */
   readonly unfinishedBytesMax: number;
-  /** Maximum bytes of unsent responses. Above this limit, new requests wait. */
+  /** Maximum bytes of unsent unary responses. Above this limit, new requests wait. */
   readonly unsentBytesMax: number;
 }
 

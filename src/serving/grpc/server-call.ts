@@ -338,14 +338,17 @@ export class Call implements CallContext, StreamListener {
     if (more !== 0) this.host.load.chargeRequest(more);
   }
 
-  /** Counts a response against the connection's memory limit. Returns a callback to run when the response has been sent or dropped. */
+  /**
+   * Counts a unary response against the connection's memory limit. A stream has its own backpressure, and its client may read on only after
+   * another call has returned. Returns a callback to run when the response has been sent or dropped.
+   */
   private trackResponse({ length }: Uint8Array): (() => void) | undefined {
     if (length < largeResponseBytes) return undefined;
-    this.host.load.chargeResponse(length);
+    if (!this.streaming) this.host.load.chargeResponse(length);
     this.movedMs = this.host.options.clock.monotonicMs();
     return () => {
       this.movedMs = this.host.options.clock.monotonicMs();
-      this.host.load.releaseResponse(length);
+      if (!this.streaming) this.host.load.releaseResponse(length);
     };
   }
 

@@ -101,3 +101,35 @@ it("many streams that a client has paused do not block its connection", async ()
   const paused = Array.from({ length: 80 }, () => read(false).then(() => "a paused stream"));
   expect(await Promise.race([...paused, read(true).then(() => "the active stream")])).toBe("the active stream");
 });
+
+it("streams that are not read do not make a unary call wait", async () => {
+  let produced = 0;
+  async function* watch(): AsyncGenerator<WatchResponse> {
+    for (;;) {
+      produced += 1;
+      yield WatchResponse.fromPartial({ events: [{ kv: { value: Buffer.alloc(responseBytes) } }] });
+    }
+  }
+  const limits = {
+    requestBytesMax: responseBytes,
+    concurrentStreamsMax: 100,
+    keepalive: { clientMinTimeMs: 0, intervalMs: 0, timeoutMs: 0 },
+    load: { unfinishedBytesMax: responseBytes, unsentBytesMax: responseBytes },
+  };
+  await using server = await startRpc(
+    { watch: { watch }, kv: { range: async () => RangeResponse.create() } },
+    { limits },
+  );
+  const socket = connect({ port: server.port, host: "127.0.0.1" });
+  onTestFinished(() => void socket.destroy());
+  const received: Buffer[] = [];
+  socket.on("data", (chunk: Buffer) => received.push(chunk)).on("error", () => undefined);
+  const watches = [1, 3, 5].map((id) => headers(id, grpcFields("/etcdserverpb.Watch/Watch"), endHeaders));
+  socket.write(Buffer.concat([preface, settings([]), frame({ type: type.window, payload: u32(1 << 30) }), ...watches]));
+  await expect.poll(() => produced, polling).toBe(3);
+  socket.write(call(7));
+  const hasEnded = () =>
+    parseFrames(Buffer.concat(received)).some((one) => one.stream === 7 && (one.flags & endStream) !== 0);
+  await expect.poll(hasEnded, polling).toBe(true);
+  expect(produced).toBe(3);
+});
