@@ -332,13 +332,13 @@ export class Claim implements Held {
   }
 
   /**
-   * Watches for deletion of the key. Returns the revision to resume from after a compaction, or undefined if the key is gone or the watch
-   * has ended.
+   * Watches for deletion of the key. Returns the revision to resume from after a compaction or an outage, or undefined if the key is gone
+   * or the watch has ended.
    */
   private async watchFrom(from: bigint): Promise<bigint | undefined> {
     const { client, key } = this.parts;
     const { signal } = this.watchStop;
-    const watch = client.watch(key, { from, only: "delete", signal });
+    const watch = client.watch(key, { from, only: "delete", signal, maxDisconnectedMs: unwatchedMsMax });
     try {
       for await (const { events } of watch) {
         if (events.length === 0) continue;
@@ -347,7 +347,7 @@ export class Claim implements Held {
       }
       return undefined;
     } catch (error) {
-      if (signal.aborted || !isHistoryGone(error)) throw error;
+      if (signal.aborted || !(isHistoryGone(error) || isEtcdError(error, "TimedOut"))) throw error;
     } finally {
       await watch.close();
     }
@@ -357,6 +357,9 @@ export class Claim implements Held {
     return undefined;
   }
 }
+
+/** The key is read after this long without a watch. A server that refuses the watch for a limit still renews the lease. */
+const unwatchedMsMax = 3000;
 
 /** Revokes the lease unless it has already ended. Renewal stops even if the revoke fails. */
 async function endLease(lease: Lease, options: CallOptions): Promise<void> {

@@ -162,6 +162,8 @@ async function create(feed: WatchFeed, request: WatchCreateRequest, { guard, con
     const permission = await guard.watcher(context, range);
     const admitted = account?.admit(context);
     if (admitted !== undefined) await admitted;
+    const reclaimed = account?.reclaimWatches();
+    if (reclaimed !== undefined) await reclaimed;
     if (feed.closed) return;
     const onEnd = account?.addWatch();
     if (account !== undefined && onEnd === undefined) throw new WireError(status.TooManyRequests);

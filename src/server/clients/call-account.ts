@@ -1,7 +1,7 @@
 /** The accounts of a connection and of its calls. A call collects its usage until its user is known, and then adds it to the tables. */
 import { Code } from "../../../proto/status.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { CallAccount, ConnectionAccount, KeyRange } from "../../serving/grpc/accounts.js";
+import type { CallAccount, ConnectionAccount, KeyRange, Probe } from "../../serving/grpc/accounts.js";
 import type { ClientTable, Share } from "./client-table.js";
 import { CallLimiter, type LimitedRequest, type OnLimited } from "./limits.js";
 import type { PrefixTable } from "./prefix-table.js";
@@ -45,6 +45,7 @@ const flushed = noUsage();
 export class AccountedConnection implements ConnectionAccount {
   private readonly ledger: Ledger;
   private readonly remote: string;
+  private readonly probe: Probe | undefined;
   readonly certificateName: string;
   /** By user. A connection has several only if a proxy or a program switches users on it. */
   private readonly shares = new Map<string, Share>();
@@ -52,7 +53,8 @@ export class AccountedConnection implements ConnectionAccount {
   private latest: Share | undefined;
   private isClosed = false;
 
-  constructor(ledger: Ledger, remote: string, certificateName: string | undefined) {
+  constructor(ledger: Ledger, remote: string, certificateName: string | undefined, probe?: Probe) {
+    this.probe = probe;
     this.ledger = ledger;
     this.remote = remote;
     this.certificateName = certificateName ?? "";
@@ -97,6 +99,7 @@ export class AccountedConnection implements ConnectionAccount {
     if (user !== "" && this.shares.size === 1 && !this.isClosed) this.closeShare("");
     const share = clients.open(clock.monotonicMs(), { user, address: this.remote, userAgent: this.userAgent ?? "" });
     this.shares.set(user, share);
+    if (this.probe !== undefined) share.row.client.limits?.probes.set(share, this.probe);
     // A handler can outlive its connection.
     if (this.isClosed) clients.close(clock.monotonicMs(), share);
     return share;
@@ -206,6 +209,11 @@ class AccountedCall implements CallAccount {
 
   leaseGranted(id: bigint): void {
     this.ledger.leaseGranted(this.resolveShare(), id);
+  }
+
+  reclaimWatches(): Promise<void> | undefined {
+    const share = this.resolveShare();
+    return share.row.client.limits?.reclaimWatches(share);
   }
 
   addWatch(): (() => void) | undefined {

@@ -10,7 +10,7 @@ import { keyBytes } from "../../base/keys/keys.js";
 import { RateLimitedLog, truncateForLog } from "../../runtime/client-logging.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import type { Accounts, ConnectionAccount } from "../../serving/grpc/accounts.js";
+import type { Accounts, ConnectionAccount, Probe } from "../../serving/grpc/accounts.js";
 import type { ClientMetrics } from "../../serving/metrics/clients.js";
 import type { AccessLogConfig, ClientLimitsConfig } from "../config/config.js";
 import type { Applied } from "../state/types.js";
@@ -75,8 +75,8 @@ export class ClientLoad implements Accounts, Ledger {
     this.accessLog = await AccessLog.open({ ...this.options, ...config });
   }
 
-  open(remote: string, certificateName: string | undefined): ConnectionAccount {
-    const connection = new AccountedConnection(this, remote, certificateName);
+  open(remote: string, certificateName: string | undefined, probe?: Probe): ConnectionAccount {
+    const connection = new AccountedConnection(this, remote, certificateName, probe);
     this.connections.add(connection);
     if (this.connections.size === 1) this.options.onHasClients?.(true);
     return connection;

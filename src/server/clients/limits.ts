@@ -1,7 +1,9 @@
 /** The limits of one client on this member. api/client-limits.ts chooses the calls that are subject to them. */
 import { status, WireError } from "../../../proto/status.js";
+import { yieldToEventLoop } from "../../base/async/cancellation.js";
 import { canonicalAddress } from "../../base/net/sockets.js";
 import type { Clock } from "../../runtime/clock.js";
+import type { Probe } from "../../serving/grpc/accounts.js";
 import type { ClientLimit, ClientLimitsConfig } from "../config/config.js";
 import { Allowance, type Claim } from "./allowance.js";
 
@@ -11,6 +13,8 @@ export type OnLimited = (limit: LimitName, action: "delayed" | "refused") => voi
 const rateWaitMsMax = 30_000;
 /** Long enough for a client to close its previous connection. */
 const connectionWaitMsMax = 1000;
+/** Longer than the default --grpc-keepalive-timeout. */
+const probeWaitMsMax = 30_000;
 /**
  * A list is expected to use at least this share of a second's bytes, so that a burst of lists does not all start before the first is
  * charged.
@@ -24,6 +28,9 @@ export class ClientLimits {
   readonly writes: Allowance | undefined;
   /** The sizes of the latest responses. The next read reserves as much until its own size is known. */
   readonly lastBytes = { get: 0, list: 0 };
+  /** The client's open connections. */
+  readonly probes = new Map<ConnectionSlot, Probe>();
+  private readonly clock: Clock;
   private watchesLeft: number;
 
   /** `name` is the client's user, otherwise its certificate name, otherwise its host. */
@@ -34,12 +41,34 @@ export class ClientLimits {
     const rate = (perSecond: number): Allowance | undefined =>
       perSecond === 0 ? undefined : new Allowance({ clock, capacity: perSecond, perSecond, waitMsMax: rateWaitMsMax });
     const capacity = valueOf(config.connections);
+    this.clock = clock;
     this.reportOnly = config.reportOnly === true;
     this.connections =
       capacity === 0 ? undefined : new Allowance({ clock, capacity, perSecond: 0, waitMsMax: connectionWaitMsMax });
     this.reads = rate(valueOf(config.readBytesPerSecond));
     this.writes = rate(valueOf(config.writeBytesPerSecond));
     this.watchesLeft = valueOf(config.watches) || Number.POSITIVE_INFINITY;
+  }
+
+  /**
+   * Resolves when each of the client's other connections has responded to a ping, or has been closed. A client that has reconnected must not
+   * be refused because of what its lost connection still holds.
+   */
+  closeDeadConnections(own: ConnectionSlot): Promise<void> | undefined {
+    const pings = [...this.probes].flatMap(([slot, probe]) => (slot === own ? [] : (probe() ?? [])));
+    if (pings.length === 0) return undefined;
+    return new Promise((resolve) => {
+      const cancelTimeout = this.clock.after(probeWaitMsMax, resolve);
+      // The handlers of a closed connection remove their watches in microtasks.
+      void Promise.all(pings)
+        .then(() => yieldToEventLoop(this.clock))
+        .then(resolve)
+        .then(cancelTimeout);
+    });
+  }
+
+  reclaimWatches(own: ConnectionSlot): Promise<void> | undefined {
+    return this.watchesLeft > 0 || this.reportOnly ? undefined : this.closeDeadConnections(own);
   }
 
   /** Returns whether the watch may be created. If so, {@link removeWatch} must follow. */
@@ -66,6 +95,7 @@ export interface ConnectionSlot {
 
 export function releaseSlot(limits: ClientLimits | undefined, slot: ConnectionSlot): void {
   slot.isClosed = true;
+  limits?.probes.delete(slot);
   // A claim that failed holds nothing.
   slot.claim?.then(
     () => limits?.connections?.charge(-1),
@@ -101,7 +131,7 @@ export class CallLimiter {
     const claim = { owner: { client: "", connection: slot.address }, requestBytes };
     if (connections !== undefined && !slot.isClosed) {
       // All calls of the connection share the claim, so no call's signal may cancel it.
-      slot.claim ??= this.pass("connections", connections, { ...claim, take: () => 1 });
+      slot.claim ??= this.claimConnection(slot, connections, { ...claim, take: () => 1 });
       const shared = slot.claim;
       await shared.catch((error: unknown) => {
         if (slot.claim === shared) slot.claim = undefined;
@@ -125,6 +155,13 @@ export class CallLimiter {
   ended(): void {
     this.hasEnded = true;
     this.settle(0);
+  }
+
+  private async claimConnection(slot: ConnectionSlot, connections: Allowance, claim: Claim): Promise<void> {
+    const probed =
+      connections.isAvailable || this.limits.reportOnly ? undefined : this.limits.closeDeadConnections(slot);
+    if (probed !== undefined) await probed;
+    await this.pass("connections", connections, claim);
   }
 
   private delayed(name: LimitName): void {

@@ -1,8 +1,11 @@
 /** The interfaces through which the gRPC server and the handlers attribute load to clients. src/server/clients/ implements them. */
 import type { Code } from "../../../proto/status.js";
 
+/** Pings a client. Resolves when the client has responded or its connection has closed. Returns undefined if it has just responded. */
+export type Probe = () => Promise<void> | undefined;
+
 export interface Accounts {
-  open(remote: string, certificateName: string | undefined): ConnectionAccount;
+  open(remote: string, certificateName: string | undefined, probe?: Probe): ConnectionAccount;
 }
 
 export interface ConnectionAccount {
@@ -29,6 +32,8 @@ export interface CallAccount {
   /** Adds work other than reading. */
   addCost(durationMs: number): void;
   leaseGranted(id: bigint): void;
+  /** If the client is at its limit of watches, resolves once its dead connections are closed. Call it just before {@link addWatch}. */
+  reclaimWatches(): Promise<void> | undefined;
   /** Counts a new watch. Returns the function to call when the watch ends, or undefined if the client is at its limit. */
   addWatch(): (() => void) | undefined;
   /** Records the outcome of a request to create a watch. */

@@ -10,7 +10,7 @@ import type { OutputBudget } from "../../http2/output-budget.js";
 import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
 import type { Stream } from "../../http2/stream.js";
-import type { Accounts, ConnectionAccount } from "./accounts.js";
+import type { Accounts, ConnectionAccount, Probe } from "./accounts.js";
 import { ConnectionLoad, type LoadLimits } from "./connection-memory-limits.js";
 import type { LeaderWatch } from "./degraded-member.js";
 import { pausedListener } from "./hold-calls-during-election.js";
@@ -57,6 +57,8 @@ const headerListBytesMax = 64 * 1024;
  * real client needs more.
  */
 const streamsMax = 10_000;
+/** A client limits how many pings it accepts, so an acknowledgement counts as proof of life for this long. */
+const probeIntervalMs = 100;
 
 /** A gateway client that uses HTTP/2 has a `Connection` and a `VirtualConnection`, which share one account. */
 const socketAccounts = new WeakMap<Socket, ConnectionAccount>();
@@ -83,8 +85,13 @@ class CallSource implements CallHost {
     this.remote = formatRemoteAddress(socket);
     this.certificateName = certificateName;
     this.access = options.accessOf?.(socket);
-    this.account = socketAccounts.get(socket) ?? options.accounts?.open(this.remote, clientName);
+    this.account = socketAccounts.get(socket) ?? options.accounts?.open(this.remote, clientName, () => this.probe());
     if (this.account !== undefined) socketAccounts.set(socket, this.account);
+  }
+
+  /** HTTP/1 has no ping, so only TCP keepalive finds such a dead connection. */
+  protected probe(): ReturnType<Probe> {
+    return undefined;
   }
 
   callStarted(call: Call): void {
@@ -115,6 +122,10 @@ export class Connection extends CallSource {
   private readonly output: StallDetector;
   private cancelKeepalive: (() => void) | undefined;
   private idleSinceMs: number;
+  private ackedMs = -Infinity;
+  /** Set while a ping is unacknowledged. */
+  private pendingPing: Promise<void> | undefined;
+  private endPing: (() => void) | undefined;
 
   constructor(
     socket: Socket,
@@ -157,6 +168,12 @@ export class Connection extends CallSource {
     this.http2.destroy();
   }
 
+  protected override probe(): ReturnType<Probe> {
+    if (this.pendingPing === undefined && this.options.clock.monotonicMs() - this.ackedMs >= probeIntervalMs)
+      this.sendPing();
+    return this.pendingPing;
+  }
+
   private handleRequest(stream: Stream, head: ParsedHeaders): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
     // Queue the call instead of failing it. Several callers may share this connection, for example through a proxy. Another caller may have
@@ -188,6 +205,7 @@ export class Connection extends CallSource {
     this.output.close();
     this.load.close();
     this.account?.close();
+    this.endPing?.();
     this.events.onClose(this);
   }
 
@@ -207,12 +225,16 @@ export class Connection extends CallSource {
 
   private sendPing(): void {
     const mark = this.http2.waitingBytes > 0 ? this.output.progressMark : undefined;
+    this.cancelKeepalive?.();
+    this.pendingPing = new Promise((resolve) => (this.endPing = resolve));
     this.http2.ping(() => {
       this.cancelKeepalive?.();
-      this.idleSinceMs = this.options.clock.monotonicMs();
+      this.endPing?.();
+      this.pendingPing = undefined;
+      this.ackedMs = this.idleSinceMs = this.options.clock.monotonicMs();
       this.scheduleKeepalive(this.idleMsMax);
     });
-    this.awaitPingAck(this.movedBytes(), mark);
+    this.awaitPingAck(this.movedBytes(mark), mark);
   }
 
   /**
@@ -223,15 +245,16 @@ export class Connection extends CallSource {
     const { timeoutMs } = this.options.keepalive;
     if (timeoutMs <= 0) return;
     this.cancelKeepalive = this.options.clock.after(Math.min(timeoutMs, timerMsMax), () => {
-      const nowBytes = this.movedBytes();
-      const nowMark = this.output.progressMark;
-      if (nowBytes === movedBytes && (mark === undefined || nowMark === mark)) this.destroy();
+      const nowBytes = this.movedBytes(mark);
+      const nowMark = mark && this.output.progressMark;
+      if (nowBytes === movedBytes && nowMark === mark) this.destroy();
       else this.awaitPingAck(nowBytes, nowMark);
     });
   }
 
-  private movedBytes(): number {
-    return this.socket.bytesRead + this.http2.takenBytes;
+  /** Output counts only if the ping was queued behind some (`mark`). The kernel also accepts new events for a dead connection. */
+  private movedBytes(mark: string | undefined): number {
+    return this.socket.bytesRead + (mark === undefined ? 0 : this.http2.takenBytes);
   }
 }
 

@@ -6,7 +6,7 @@
  * sent one at a time.
  */
 import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
-import { broadcastId, type Coverage, FragmentAssembler } from "./responses.js";
+import { broadcastId, type Coverage, FragmentAssembler, isRefusedForLimit } from "./responses.js";
 import type { Watcher } from "./watcher-interface.js";
 
 /** A watcher whose create request was sent on the current gRPC stream. */
@@ -37,6 +37,8 @@ export class WatcherMultiplexer {
   private pendingCreates: StreamWatcher[] = [];
   /** Watchers whose create request cannot be sent until an earlier create request gets its response. */
   private queue: Watcher[] = [];
+  /** Watchers that the server has refused because the client is at a limit, oldest refusal first. */
+  private readonly limited = new Set<Watcher>();
   private opened = false;
   private acceptsClientIds: boolean | undefined;
   private nextId = firstId;
@@ -90,6 +92,7 @@ export class WatcherMultiplexer {
   remove(watcher: Watcher): void {
     const entry = this.watchers.get(watcher);
     this.watchers.delete(watcher);
+    this.limited.delete(watcher);
     this.queue = this.queue.filter((waiting) => waiting !== watcher);
     if (entry === undefined) return;
     entry.removed = true;
@@ -118,7 +121,14 @@ export class WatcherMultiplexer {
     this.byId.clear();
     this.pendingCreates = [];
     this.queue = [];
+    this.limited.clear();
     for (const watcher of this.watchers.keys()) this.watchers.set(watcher, undefined);
+  }
+
+  /** Repeats one create request that was refused for a limit. Each confirmation repeats the next one. */
+  retryLimited(): void {
+    const [watcher] = this.limited;
+    if (watcher !== undefined && this.limited.delete(watcher)) this.create(watcher);
   }
 
   requestProgress(): void {
@@ -171,6 +181,7 @@ export class WatcherMultiplexer {
     const next =
       this.acceptsClientIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
     for (const watcher of next) this.create(watcher);
+    if (!response.canceled) this.retryLimited();
   }
 
   /**
@@ -185,6 +196,12 @@ export class WatcherMultiplexer {
 
   private onRefused(entry: StreamWatcher, response: WatchResponse): void {
     if (entry.removed) return;
+    if (isRefusedForLimit(response)) {
+      // The watcher stays on this stream, whose next reconnect checks that its history was not replaced.
+      this.watchers.set(entry.watcher, undefined);
+      this.limited.add(entry.watcher);
+      return entry.watcher.detached(new Error(response.cancelReason));
+    }
     this.watchers.delete(entry.watcher);
     entry.watcher.canceled(response);
   }

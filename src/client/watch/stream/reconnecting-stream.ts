@@ -15,6 +15,7 @@ import type { Endpoint } from "../../transport/endpoint-balancer.js";
 import { type Duplex, interrupted, TransportError } from "../../transport/transport.js";
 import { WatcherMultiplexer } from "./multiplexer.js";
 import { CheckedProgress, statusMsMax } from "./progress-verification.js";
+import { isRefusedForLimit } from "./responses.js";
 import { ObservedHistory } from "./restore-detection.js";
 import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
 
@@ -164,7 +165,10 @@ export class WatchStream {
     const { calls, timings } = this.parts;
     const time = { timeoutMs: Number.POSITIVE_INFINITY, endless: true };
     const scope = new CallScope(calls.context, time, this.closer.signal);
-    const timer = setInterval(() => this.tick(), timings.tickMs);
+    const timer = setInterval(() => {
+      this.tick();
+      if (!this.watchers.awaitsCreated) this.watchers.retryLimited();
+    }, timings.tickMs);
     timer.unref();
     try {
       await this.reconnectLoop(scope);
@@ -228,6 +232,8 @@ export class WatchStream {
         // call per term is enough.
         if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
         term = response.header?.raftTerm ?? term ?? 0n;
+        if (isRefusedForLimit(response))
+          this.parts.calls.context.publishUnhealthy(endpoint, new Error(response.cancelReason), 1);
         this.handleResponse(response);
         if (this.kind === "own") await this.waitForReader();
       }

@@ -1,5 +1,6 @@
 /** Interprets the responses on a watch stream: which watchers a progress response covers, and how fragments form whole revisions. */
 import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { status } from "../../../../proto/status.js";
 import { rawEventRevision } from "../../../base/revisions/event-revision.js";
 
 /**
@@ -38,4 +39,9 @@ function lastRevisionIndex(events: WatchResponse["events"]): number {
   let index = events.length;
   while (index > 0 && rawEventRevision(events[index - 1]) === last) index--;
   return index;
+}
+
+/** Whether a create request was refused because the client has too many watches or connections. */
+export function isRefusedForLimit({ canceled, cancelReason }: WatchResponse): boolean {
+  return canceled && cancelReason === status.TooManyRequests.message;
 }

@@ -13,7 +13,7 @@ export interface Watcher {
   receive(response: rpc.WatchResponse, coverage: Coverage): void;
   /** Called when the server has rejected or cancelled the watcher. The watcher is no longer on the stream. */
   canceled(response: rpc.WatchResponse): void;
-  /** Called when the gRPC stream broke or was abandoned. The stream will be reopened. */
+  /** Called when the gRPC stream broke or was abandoned, or the server refused the watcher for a limit. The stream will try again. */
   detached(cause: unknown): void;
   /** Called when the server has stopped responding and the stream is about to fail over. */
   stale(): void;
