@@ -59,7 +59,9 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     gateway: gateway && ((request, response) => gateway.request(request, response)),
   });
   const http = createHttpServer(handler, { upgrades: gateway });
-  const metricsServer = createHttpServer(createHttpHandler(httpOptions(options, "metrics")));
+  let isServing = false;
+  const health = createHealthSource(options.member, () => isServing);
+  const metricsServer = createHttpServer(createHttpHandler({ ...httpOptions(options, "metrics"), health }));
   const metrics = (socket: Socket): void => metricsServer.accept(socket);
   // Use the certificate's common name as the user name only with --client-cert-auth.
   const userName = (certificateName: string | undefined): string | undefined =>
@@ -89,7 +91,10 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     clientUrls,
     metricsUrls,
     advertised: (urls) => urls.map((url, at) => (url.endsWith(":0") ? (clientUrls[at] ?? url) : url)),
-    serve: () => listeners.serve(),
+    serve: () => {
+      isServing = true;
+      listeners.serve();
+    },
     close: async () => {
       http.close();
       metricsServer.close();
@@ -164,13 +169,16 @@ function httpOptions(
   };
 }
 
-function createHealthSource({ replica }: Member): HttpHealth {
+function createHealthSource({ replica }: Member, isServing = (): boolean => true): HttpHealth {
   return {
     alarms: () => replica.state.alarms().map(({ type }) => type),
     hasLeader: () => replica.hasLeader(),
     isLearner: () => replica.status().learner,
     disk: () => replica.status(),
-    linearizableRead: () => replica.linearizableRead(),
+    linearizableRead: async () => {
+      await replica.linearizableRead();
+      if (!isServing()) throw new Error("the member is starting, and does not serve clients yet");
+    },
     serializableRead: async () => void replica.state.members(),
   };
 }

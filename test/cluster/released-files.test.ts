@@ -71,20 +71,20 @@ function countStagedKeys(member: Member): unknown {
   }
 }
 
+async function enableDowngrade({ maintenance }: EtcdClient): Promise<void> {
+  await vi.waitFor(async () => {
+    // The previous downgrade is still in progress if the released version was stopped before it could complete it.
+    if ((await maintenance.status()).downgradeTo === undefined) await maintenance.downgrade.enable("3.6");
+  }, polling);
+  await vi.waitFor(async () => expect((await maintenance.status()).storageVersion).toBe("3.6.0"), polling);
+}
+
 describe.skipIf(!hasReleasedCommits)("A release without a lagging index", { timeout: 300_000 }, () => {
   let released: Program;
 
   beforeAll(async () => {
     released = await buildReleasedVersion(wholeSecondsCommit);
   }, 300_000);
-
-  async function enableDowngrade({ maintenance }: EtcdClient): Promise<void> {
-    await vi.waitFor(async () => {
-      // The previous downgrade is still in progress if the released version was stopped before it could complete it.
-      if ((await maintenance.status()).downgradeTo === undefined) await maintenance.downgrade.enable("3.6");
-    }, polling);
-    await vi.waitFor(async () => expect((await maintenance.status()).storageVersion).toBe("3.6.0"), polling);
-  }
 
   /** Runs the current version and kills it. The released version must then refuse to start. */
   async function killAndExpectRefusal(store: Store): Promise<void> {

@@ -13,7 +13,7 @@ export const diskMutations: readonly Mutation[] = [
     name: "empty-disk-begins",
     finds: ["empty disk"],
     seeds: 30,
-    finder: 2,
+    finder: 6,
     minutes: 2,
     bug: "a member that lost its data bootstraps again under its old ID and forgets its votes",
     only: ["emptyDisk"],
