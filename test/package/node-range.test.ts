@@ -96,7 +96,8 @@ describe.each(versions)("on Node %s", { timeout: 600_000 }, (version) => {
     expect(member.log).toContain("would abort the process on Node 24.21.0");
   });
 
-  it.skipIf(version.startsWith("20."))("the server works with better-sqlite3 13", async () => {
+  // These lack Node-API 10, and the server refuses that driver.
+  it.skipIf(version.startsWith("20.") || version === "23.0.0")("the server works with better-sqlite3 13", async () => {
     const target = join(directory, version, "newer");
     symlinkSync(join(directory, "newer/node_modules/better-sqlite3"), copyPackage(target));
     await using member = await createMember(target);

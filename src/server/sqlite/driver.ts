@@ -15,7 +15,7 @@ type Driver = typeof BetterSqlite3;
 const advice =
   "The litecd server stores its data with better-sqlite3, an optional dependency. " +
   "Install it with `npm install better-sqlite3` (on npm 12 or later: `npm install --allow-scripts=better-sqlite3`). " +
-  "On Node 20, install version 12.";
+  "On Node 20 and 23, install version 12.";
 
 /** Advice for a driver that was installed with another Node version, or was copied from another machine. */
 const rebuildAdvice =
