@@ -105,7 +105,8 @@ it("reports a client certificate in the metrics and the console, until it is rep
   await root.raw.auth.userDelete({ name: "app" });
   await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
   expect((await root.raw.trust.trustStatus({})).deletedUsers).toEqual(["app"]);
-  await root.raw.auth.userAdd({ name: "app", options: { noPassword: true } });
+  // Without authentication, the certificate of a deleted user is useful again.
+  await root.auth.disable();
   await expect.poll(() => leftHours("connection"), poll).toBe(2);
 
   await root.raw.trust.certificateRevoke({ serial: renewed.serial });
@@ -113,6 +114,7 @@ it("reports a client certificate in the metrics and the console, until it is rep
   await root.raw.trust.certificateRevoke({ serial: old.serial });
   await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
   expect(await leftHours("issued")).toBe(365 * 24);
+  await root.auth.enable();
 });
 
 it("keeps the record of an expired certificate while other users get new ones", async () => {
