@@ -99,9 +99,9 @@ function intendedFlag(name: string): { readonly flag: FlagName; readonly isGuess
 export function assertProtected(written: readonly WrittenSetting[], values: FlagValues): void {
   for (const setting of written) {
     // Bitnami's image enables authentication for this variable.
-    if (setting.name === "root-password" && setting.text !== "" && !values["client-cert-auth"])
+    if (/^root-password(-file)?$/.test(setting.name) && setting.text !== "" && !values["client-cert-auth"])
       throw new ConfigError(
-        `${setting.label} does not enable authentication: remove it, and run 'litectl auth enable'`,
+        `${setting.label} does not enable authentication: remove it, then run 'litectl user add root' and 'litectl auth enable' unless you already have`,
         2,
       );
     const { flag, isGuess = false } = intendedFlag(setting.name) ?? {};

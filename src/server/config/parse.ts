@@ -142,7 +142,7 @@ function writtenArguments(settings: Settings, hasFile: boolean): readonly Writte
 /** Includes the variables with a mistaken prefix. */
 function writtenVariables(env: Environment): readonly WrittenSetting[] {
   return Object.entries(env).flatMap(([label, text = ""]) => {
-    const [, name] = /^(?:etcd|litecd)_(.+)/.exec(label.toLowerCase()) ?? [];
+    const [, name] = /^(?:etcd_|litecd_|[a-z]*_?(?=backup_recipient))(.+)/.exec(label.toLowerCase()) ?? [];
     return name === undefined || isServiceLink(label, text) ? [] : [{ label, name: name.replaceAll("_", "-"), text }];
   });
 }

@@ -115,7 +115,7 @@ function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly Conf
       "client certificates are required, but cannot be enforced on listen URLs without https",
     ],
     [
-      tls.requireCertificate && isUsed && tls.trustedCaFile === undefined,
+      tls.requireCertificate && isUsed && tls.trustedCaFile === undefined && tls.nameRule.kind !== "any",
       "client certificates are required, but no CA file is set: certificates from any public CA are accepted",
     ],
     [

@@ -103,13 +103,15 @@ function serverConfig(command: Command, values: ManagedValues, settings: Setting
   checkUrls(command, config);
   if (!namePattern.test(config.name))
     throw new ConfigError("--name must not be empty or contain control characters", 2);
-  const { dataDir, walDir, clientTls, peerTls } = config;
+  const { dataDir, walDir, clientTls, peerTls, hostWhitelist } = config;
   const listened = (urls: readonly string[]): readonly string[] =>
     values["insecure-plaintext"] ? withPlaintext(urls) : urls;
   return {
     ...config,
     listenClientUrls: listened(config.listenClientUrls),
     listenClientHttpUrls: listened(config.listenClientHttpUrls),
+    // WebSocket libraries send the name that they dial as their origin, which must not count as a foreign page.
+    hostWhitelist: hostWhitelist.includes("*") ? [...hostWhitelist, ...values["tls-san"]] : hostWhitelist,
     // The process may change its working directory.
     dataDir: resolve(dataDir),
     walDir: walDir === undefined ? undefined : resolve(walDir),

@@ -30,6 +30,9 @@ describe("a setting that protects the member", () => {
     ["ETCD_PEER_CA_FILE", "/ca"],
     ["ETCD_LISTEN_CLIENT_URL", "https://127.0.0.1:1"],
     ["ETCD_ROOT_PASSWORD", "hunter2"],
+    ["ETCD_ROOT_PASSWORD_FILE", "/secret"],
+    ["ECTD_BACKUP_RECIPIENT", key],
+    ["BACKUP_RECIPIENT", key],
   ])("stops the start if it is written as %s=%s", (variable, text) => {
     const error = errorOf("--backup-url=s3://b/p", { env: { [variable]: text } });
     expect(error).toMatch(new RegExp(`^2 ${variable} `));

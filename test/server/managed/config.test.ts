@@ -62,6 +62,11 @@ describe("a valid command line", () => {
     expect(managed?.hosts).toEqual(expect.arrayContaining(["*.example.com", "fd00::9", "lb"]));
   });
 
+  it("counts the names in --tls-san as the member's own origins, without widening a host whitelist", () => {
+    expect(valid(`${init} --tls-san=db`).config.hostWhitelist).toEqual(["*", "db"]);
+    expect(valid(`${init} --tls-san=db --host-whitelist=lb`).config.hostWhitelist).toEqual(["lb"]);
+  });
+
   it("reads variables, and lets init run in the environment of join", () => {
     const env = { ETCD_ADVERTISE: "h", ETCD_DATA_DIR: "d", ETCD_TOKEN_FILE: "t", ETCD_WAIT_FOR_TOKEN: "true" };
     expect(valid("join a", env).managed).toMatchObject({ token: { path: resolve("t"), waits: true }, host: "h" });
