@@ -1,5 +1,5 @@
 /** The lifecycle of a cluster of processes: bootstrap, restarts, leader failure, data loss, joining and disaster recovery. */
-import { existsSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
@@ -93,7 +93,7 @@ onLitecdCluster("A cluster of processes", ({ program, flags: baseFlags }) => {
       wiped.launch(more);
       expect(await wiped.gone()).toBe(1);
       expect(wiped.log).toMatch(/member [0-9a-f]+ has already been bootstrapped/);
-      expect(existsSync(join(wiped.dataDir, "member"))).toBe(false);
+      expect(readdirSync(join(wiped.dataDir, "member"))).toEqual(["emptied"]);
     }
   });
 

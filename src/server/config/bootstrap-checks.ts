@@ -163,7 +163,10 @@ const hints: readonly (readonly [problem: RegExp, remedy: string])[] = [
     "to rejoin, add this member again with 'litectl member add', then start with an empty --data-dir and " +
       "the settings that the command prints",
   ],
-  [/has already been bootstrapped$/, `this member has started before, but its data is missing: ${addAgain}`],
+  [
+    /has already been bootstrapped$/,
+    `this member has started before, but its data is missing: check its volume and --data-dir, or ${addAgain}`,
+  ],
   [
     /could not retrieve cluster information/,
     "to join a cluster, its members must be running and reachable at the peer URLs in --initial-cluster; " +

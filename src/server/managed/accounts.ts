@@ -104,5 +104,7 @@ export function withNewAccount(document: TrustDocument, user: string, hasIds: bo
   if (!isUsed && (listsAllDeleted === true || !hasIds)) return document;
   const certificates = document.certificates.map((one) => (one.user === user ? { ...one, revoked: true } : one));
   const id = randomBytes(8).toString("hex");
-  return { ...document, certificates, ...(hasIds ? { accounts: [...others, { user, id }] } : {}) };
+  // During a downgrade, a name that is listed as deleted must still get an id.
+  const getsId = hasIds || others.length < accounts.length;
+  return { ...document, certificates, ...(getsId ? { accounts: [...others, { user, id }] } : {}) };
 }

@@ -63,8 +63,11 @@ export class BootstrapRefused extends Error {
   readonly reason = "bootstrap";
 }
 
-/** Matches the files of the Raft log. They are the only files that are created before the member's identity is written. */
-const unfinishedLog = /^raft\.db(-wal|-shm|-journal)?$/;
+/** A peer has reported that this member has run before, so it must not bootstrap. */
+export class AlreadyBootstrapped extends BootstrapRefused {}
+
+/** Matches the only files that are created before the member's identity is written: the Raft log, and the record of a refused bootstrap. */
+const beforeIdentity = /^(raft\.db(-wal|-shm|-journal)?|emptied)$/;
 
 /**
  * Timeouts for querying peers. When bootstrapping, a member only checks that it has not been in the cluster before, and can continue
@@ -83,7 +86,7 @@ const objectionMs = 1000;
  * interrupted before the identity was written leaves only the log files, which do not count as data.
  */
 export function hasData(memberDir: string): boolean {
-  return existsSync(memberDir) && readdirSync(memberDir).some((name) => !unfinishedLog.test(name));
+  return existsSync(memberDir) && readdirSync(memberDir).some((name) => !beforeIdentity.test(name));
 }
 
 /** Plans the bootstrap or join of a member without data. Rejects with BootstrapRefused or DiscoveryFailed. */
@@ -104,7 +107,7 @@ async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan>
   const { config, clock } = options;
   for await (const view of queryClusterViews(options, { timeoutMs: bootstrapTimeoutMs })) {
     const problem = newClusterProblem(config, view);
-    if (problem !== undefined) throw new BootstrapRefused(problem);
+    if (problem !== undefined) throw new AlreadyBootstrapped(problem);
   }
   const initialMembers = toInitialMembers(config);
   return {

@@ -50,7 +50,7 @@ export function assertNoLostEntries(place: MemberPlace): void {
   if (cause !== undefined) throw failure(place, cause, `recorded in ${join(place.dir, cause)}`);
 }
 
-/** Deletes the record. Only for a forced new cluster, in which no other member relies on what this member acknowledged. */
+/** Deletes the record. Only for a forced new cluster or a new id, so that no other member relies on what this member acknowledged. */
 export function clearLostEntries(dir: string): void {
   for (const file of causes) rmSync(join(dir, file), { force: true });
   syncDirectory(dir);
@@ -65,7 +65,8 @@ function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: s
     return new StorageFailure(
       "lostTail",
       `member ${memberId.toString(16)} has already been bootstrapped, but its data is missing (${evidence}), so it must not vote. ` +
-        `If its volume or --data-dir is wrong, correct that. Otherwise start the other members, and replace this one: ${how}`,
+        `If its volume or --data-dir is wrong, correct that. Otherwise start the other members, and replace this one: ${how}. ` +
+        "To discard the whole cluster instead, stop all members and empty all their data directories",
     );
   if (cause === "ahead-of-leader" || cause === "behind-follower") {
     const [holder, other] =

@@ -2,7 +2,7 @@
  * Opens everything in a member except its client ports: the data directory, peer connections, Raft core, replica and watch hub. These parts
  * are opened in that order and closed in reverse.
  */
-import { statfsSync } from "node:fs";
+import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../base/async/cancellation.js";
 import { WakeUp } from "../../base/async/wake-up.js";
@@ -12,7 +12,7 @@ import type { FileReserve } from "../../runtime/file-descriptor-reserve.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { DurableMode } from "../../runtime/os-integration.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
-import { otherPeerUrls } from "../config/bootstrap-checks.js";
+import { computeMemberId, otherPeerUrls } from "../config/bootstrap-checks.js";
 import type { ServerConfig } from "../config/config.js";
 import { configuredPeerUrls } from "../config/contradicted-flags.js";
 import { observeReplica } from "../metrics/replica.js";
@@ -29,7 +29,7 @@ import { snapshotFilesIn } from "../replica/snapshots/snapshot-files.js";
 import type { PeerAddress } from "../replica/types.js";
 import { diskSpace, dropBallast } from "../space/ballast.js";
 import { RevisionHistoryFile } from "../space/revision-history.js";
-import { permissionProblem } from "../sqlite/data-directory-files.js";
+import { createDirectory, permissionProblem } from "../sqlite/data-directory-files.js";
 import { isDiskFull } from "../sqlite/storage-errors.js";
 import type { Applied } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
@@ -37,6 +37,7 @@ import type { AppliedBatch } from "../workers/runner-interfaces.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import { assembleMember, createCore, startEarlyElection } from "./assemble.js";
 import {
+  AlreadyBootstrapped,
   type BootstrapOptions,
   type BootstrapPlan,
   BootstrapRefused,
@@ -54,7 +55,7 @@ import {
   prepareDurable,
 } from "./data-directory.js";
 import { force, forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
-import { assertNoLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
+import { assertNoLostEntries, clearLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
 import { peerMovesIn } from "./peer-moves.js";
 import type { Security } from "./tls-setup.js";
@@ -267,8 +268,26 @@ async function initialize(options: MemberOptions, opener: DurableOpener, dir: st
     bootstrap,
     firstPeers,
     origin: joinedOrigin,
-  } = options.known?.plan ?? (await bootstrapMember(bootstrapOptions(options)));
+  } = options.known?.plan ?? (await planUnlessEmptied(options, dir));
   return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
+}
+
+/** A refusal is recorded, or a restart would create an empty cluster as soon as the peers with the data are down. */
+async function planUnlessEmptied(options: MemberOptions, dir: string): Promise<BootstrapPlan> {
+  const { initialAdvertisePeerUrls, initialClusterToken, initialClusterState } = options.config;
+  const place = { dir, memberId: computeMemberId(initialAdvertisePeerUrls, initialClusterToken), isManaged: false };
+  if (initialClusterState === "new") assertNoLostEntries(place);
+  try {
+    const plan = await bootstrapMember(bootstrapOptions(options));
+    if (existsSync(dir)) clearLostEntries(dir);
+    return plan;
+  } catch (error) {
+    if (error instanceof AlreadyBootstrapped) {
+      createDirectory(dir);
+      recordLostEntries(place, "emptied", error.message);
+    }
+    throw error;
+  }
 }
 
 function seedUrls({ config, known }: Pick<MemberOptions, "config" | "known">): readonly string[] {

@@ -163,6 +163,9 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
   }
   if (from === undefined || to === undefined)
     return { kind: "target", reason: "the caller did not send its own member id or the receiver's member id" };
+  // A removal from the other cluster must not make a member give up its data.
+  const otherCluster = checkCreation(hello, gate);
+  if (otherCluster !== undefined) return otherCluster;
   if (gate.isRemoved(from)) return { kind: "removed", reason: "the caller was removed from the cluster" };
   if (to !== gate.memberId) {
     return {
@@ -170,11 +173,11 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
       reason: `member id mismatch: the caller expected ${to.toString(16)}, but reached ${gate.memberId.toString(16)}`,
     };
   }
-  return checkOrigin(from, hello.origin, gate) ?? checkCreation(from, hello.createdMs, gate);
+  return checkOrigin(from, hello.origin, gate);
 }
 
 /** Returns a refusal if the members belong to two clusters with the same ids. Their logs differ at equal indexes and terms. */
-function checkCreation(from: MemberId, theirs: number | undefined, gate: HandshakePolicy): Refusal | undefined {
+export function checkCreation({ from = 0n, createdMs: theirs }: Hello, gate: HandshakePolicy): Refusal | undefined {
   const ours = gate.createdMs?.();
   if (ours === undefined || theirs === undefined || theirs === ours) return undefined;
   return {

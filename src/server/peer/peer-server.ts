@@ -18,7 +18,15 @@ import type { PeerListener } from "../replica/types.js";
 import type { AddressBook } from "./address-book.js";
 import { flowControlWindowBytes, headerListBytesMax, methods } from "./client-connection.js";
 import { IncomingCall } from "./grpc-call.js";
-import { checkHello, type HandshakePolicy, type Hello, type Refusal, readHello, readProcess } from "./handshake.js";
+import {
+  checkCreation,
+  checkHello,
+  type HandshakePolicy,
+  type Hello,
+  type Refusal,
+  readHello,
+  readProcess,
+} from "./handshake.js";
 import { decodeFrame, FrameError } from "./raft-message-codec.js";
 import { receiveSnapshotParts } from "./snapshot-chunk-transfer.js";
 import type { PeerObserver } from "./types.js";
@@ -190,6 +198,9 @@ export class PeerServer {
     if (request === undefined) {
       return call.finish({ code: Code.INVALID_ARGUMENT, message: "failed to read the request" });
     }
+    // The caller would act on the removals and connections in this member's view.
+    const otherCluster = checkCreation(readHello(call.headers), this.options.gate);
+    if (otherCluster !== undefined) return call.refuse(otherCluster);
     const from = this.identifyMember(call);
     if (from === undefined && request.kind?.$case !== "clusterView") {
       return call.finish({

@@ -44,6 +44,28 @@ it("stops an emptied member for good when it meets an outdated one, and keeps th
   expect(await get(outdated)).toEqual(["acknowledged"]);
 });
 
+it("remembers a refused bootstrap while the peers are down, until the member joins under a new id", async () => {
+  await using cluster = await Cluster.start({ program: litecd, size: 3, flags: quickTicks });
+  const [first, second, emptied] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+  const ID = (await withClient(emptied, (t) => t.status({}))).header?.memberId ?? 0n;
+  for (const member of [first, second]) await put(member, "acknowledged");
+  await emptied.end("SIGKILL");
+  rmSync(emptied.dataDir, { recursive: true });
+  emptied.launch();
+  expect(await emptied.gone()).toBe(1);
+
+  await Promise.all([first.end("SIGTERM"), second.end("SIGTERM")]);
+  emptied.launch();
+  expect(await emptied.gone()).toBe(70);
+  expect(emptied.log).toContain("has already been bootstrapped");
+
+  await Promise.all([first.start(), second.start()]);
+  await vi.waitFor(() => withClient(first, (t) => t.memberRemove({ ID })), polling);
+  await vi.waitFor(() => withClient(first, (t) => t.memberAdd({ peerURLs: [emptied.peerUrl] })), polling);
+  await emptied.start(["--initial-cluster-state=existing"]);
+  expect(await get(emptied)).toEqual(["acknowledged"]);
+});
+
 it("admits a founder that was killed before it met its peers, and returns late", async () => {
   await using cluster = await Cluster.create({ program: litecd, size: 3, flags: quickTicks });
   const [first, second, late] = [cluster.member(1), cluster.member(2), cluster.member(3)];
@@ -61,14 +83,20 @@ it("keeps a member with data apart from the cluster that an emptied member and a
   const [intact, emptied, late] = [cluster.member(1), cluster.member(2), cluster.member(3)];
   await Promise.all([intact.start(), emptied.start()]);
   await put(intact, "acknowledged");
+  const ID = (await withClient(intact, (t) => t.status({}))).header?.memberId ?? 0n;
   await Promise.all([intact.end("SIGTERM"), emptied.end("SIGTERM")]);
   rmSync(emptied.dataDir, { recursive: true });
   await Promise.all([emptied.start(), late.start()]);
   for (let count = 0; count < 10; count++) await put(late, "other");
+  // The removal must not make the intact member exit with the advice to delete its data.
+  await vi.waitFor(() => withClient(late, (t) => t.memberRemove({ ID })), polling);
   await Promise.all([emptied.end("SIGTERM"), late.end("SIGTERM")]);
 
   for (const member of [intact, late]) member.launch();
   for (const member of [intact, late]) await logged(member, "the cluster was created twice");
+  // By the first timeout of its publication, the member has also surveyed its peers.
+  await logged(intact, "failed to publish local member");
+  expect(intact.log).not.toContain("removed from the cluster");
   await Promise.all([intact.end("SIGKILL"), late.end("SIGKILL")]);
   await intact.start(["--force-new-cluster"]);
   expect(await get(intact)).toEqual(["acknowledged"]);
