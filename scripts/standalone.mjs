@@ -202,7 +202,10 @@ async function copySources(code) {
   // These two lead to bundles, which have no type declarations.
   const forward = (path, source) => writeFile(join(code, path), `// @ts-nocheck\n${source}`);
   await forward("src/cli/main.ts", 'export * from "../../dist/cli/main.js";');
-  await forward("src/base/lazy-packages.ts", 'export { requirePackage, resolveBcrypt } from "../../lazy-packages.js";');
+  await forward(
+    "src/base/lazy-packages.ts",
+    'export { requirePackage, resolvePackage } from "../../lazy-packages.js";',
+  );
 }
 
 /** Returns the source of the module that loads SQLite. Only Bun can embed native addons, and it only follows static imports. */

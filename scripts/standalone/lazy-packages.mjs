@@ -18,6 +18,7 @@ export function requirePackage(name) {
   return packages[name]();
 }
 
-export function resolveBcrypt() {
-  return fileURLToPath(new URL("./bcryptjs.js", import.meta.url));
+/** Only bcryptjs is ever resolved here, because the binary has better-sqlite3 13. */
+export function resolvePackage(name) {
+  return fileURLToPath(new URL(`./${name}.js`, import.meta.url));
 }

@@ -11,7 +11,7 @@ export function requirePackage(name: LazyPackage): unknown {
   return createRequire(import.meta.url)(name);
 }
 
-/** Returns the path of bcryptjs, for worker threads to load. Throws if the package is not installed. */
-export function resolveBcrypt(): string {
-  return createRequire(import.meta.url).resolve("bcryptjs");
+/** Returns the path of a package's file. Throws if it is not installed. */
+export function resolvePackage(name: "bcryptjs" | "better-sqlite3/build/Release/better_sqlite3.node"): string {
+  return createRequire(import.meta.url).resolve(name);
 }

@@ -19,6 +19,8 @@ interface Row {
   readonly what: string;
   readonly call: (client: RawClient) => Promise<unknown>;
   readonly expected: WireStatus | "ok";
+  /** etcd's outcome, if it differs. */
+  readonly onEtcd?: WireStatus;
   readonly waits: boolean;
 }
 
@@ -123,7 +125,9 @@ const rows: readonly Row[] = [
   {
     what: "listing alarms",
     call: (t) => t.alarm({ action: 0, alarm: 0 }),
-    expected: status.ContextDeadlineExceeded,
+    expected: status.Timeout,
+    // etcd lists alarms with a write, and litecd with a linearizable read.
+    onEtcd: status.ContextDeadlineExceeded,
     waits: true,
   },
   { what: "a status request", call: (t) => t.status(), expected: "ok", waits: false },
@@ -315,7 +319,8 @@ onClusterTargets("A member without its leader", (target) => {
     await survivor?.dispose();
   });
 
-  for (const { what, expected, waits } of rows) {
+  for (const { what, onEtcd, waits, ...row } of rows) {
+    const expected = (target.name === "etcd" ? onEtcd : undefined) ?? row.expected;
     it(`${what} ${expected === "ok" ? "succeeds" : `fails with ${expected.message}`}`, () => {
       const outcome = survivor.outcomes.get(what);
       expect(outcome?.ended).toEqual(expected);

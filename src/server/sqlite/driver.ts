@@ -4,10 +4,9 @@
  */
 
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import type BetterSqlite3 from "better-sqlite3";
 import { errorCode, errorMessage, isError } from "../../base/error-values.js";
-import { requirePackage } from "../../base/lazy-packages.js";
+import { requirePackage, resolvePackage } from "../../base/lazy-packages.js";
 import { asFailure, StorageRefused } from "./storage-errors.js";
 
 type Driver = typeof BetterSqlite3;
@@ -139,7 +138,7 @@ export function assertCollectable(driverVersion: string, nodeVersion: string, ad
 /** Returns no bytes if the addon was not built. Opening a database reports that. */
 function readAddon(): Buffer {
   try {
-    return readFileSync(createRequire(import.meta.url).resolve("better-sqlite3/build/Release/better_sqlite3.node"));
+    return readFileSync(resolvePackage("better-sqlite3/build/Release/better_sqlite3.node"));
   } catch (error) {
     if (errorCode(error) === "MODULE_NOT_FOUND") return Buffer.alloc(0);
     throw error;

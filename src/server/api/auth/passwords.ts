@@ -8,7 +8,7 @@ import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../../proto/status.js";
 import { abortError } from "../../../base/async/cancellation.js";
 import { FairQueue, type Queued } from "../../../base/async/fair-queue.js";
-import { resolveBcrypt } from "../../../base/lazy-packages.js";
+import { resolvePackage } from "../../../base/lazy-packages.js";
 import { ensureWorkingDirectory } from "../../../runtime/os-integration.js";
 import { type CallContext, connectionId, remoteHost } from "../../../serving/grpc/handler-types.js";
 
@@ -166,7 +166,7 @@ const threadFailed: WireStatus = { code: Code.INTERNAL, message: "etcdserver: th
 /** Resolves the path of bcryptjs, an optional dependency that is needed only for password authentication. */
 function bcryptFile(): string {
   try {
-    return resolveBcrypt();
+    return resolvePackage("bcryptjs");
   } catch (cause) {
     const message = 'etcdserver: passwords need the package "bcryptjs", which is not installed';
     throw new WireError({ code: Code.FAILED_PRECONDITION, message }, { cause });
