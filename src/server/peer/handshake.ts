@@ -177,9 +177,13 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
 }
 
 /** Returns a refusal if the members belong to two clusters with the same ids. Their logs differ at equal indexes and terms. */
-export function checkCreation({ from = 0n, createdMs: theirs }: Hello, gate: HandshakePolicy): Refusal | undefined {
+export function checkCreation(
+  { from = 0n, origin, createdMs: theirs }: Hello,
+  gate: HandshakePolicy,
+): Refusal | undefined {
   const ours = gate.createdMs?.();
-  if (ours === undefined || theirs === undefined || theirs === ours) return undefined;
+  // Different origins have another cause and remedy.
+  if (ours === undefined || theirs === undefined || theirs === ours || origin !== gate.origin) return undefined;
   return {
     kind: "origin",
     reason:
