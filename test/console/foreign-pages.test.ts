@@ -1,4 +1,4 @@
-/** What a real browser lets a page of another site do to a member. The console's tests provide the browser. */
+/** Tests the member's origin checks with cross-site pages in a real browser, which the console's tests provide. */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
