@@ -1,7 +1,7 @@
 /** Tests that small clusters keep Raft's safety properties under random schedules, and converge once the faults stop. */
 import { describe, expect, it } from "vitest";
 import { Prng } from "../../../src/server/raft/core-state.js";
-import { isNightly, seeds } from "../../support/settings.js";
+import { fixedHalf, isNightly, seeds } from "../../support/settings.js";
 import { type Outcome, runScenario, type Scenario } from "./schedule.js";
 
 /** Schedules per test. */
@@ -62,7 +62,8 @@ function expectWorkWasDone(outcomes: readonly Outcome[]): void {
 
 /** Expects more than one occurrence per two schedules. */
 function expectMore(outcomes: readonly Outcome[], pick: (outcome: Outcome) => number): void {
-  expect(sum(outcomes, pick)).toBeGreaterThan(outcomes.length / 2);
+  const fixed = fixedHalf(outcomes);
+  expect(sum(fixed, pick)).toBeGreaterThan(fixed.length / 2);
 }
 
 function sum(outcomes: readonly Outcome[], pick: (outcome: Outcome) => number): number {

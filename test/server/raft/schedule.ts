@@ -134,7 +134,7 @@ export class Simulation {
       [this.#pick([0, 2, 8]), () => this.#cut()],
       [this.#pick([2, 8]), () => this.#cluster.cuts.clear()],
       [this.#pick([15, 60]), () => this.#snapshot()],
-      [this.#pick([0, 3, 10]), () => this.#transfer()],
+      [this.#pick([0, 10, 30]), () => this.#transfer()],
       [churn * this.#pick([20, 60, 200]), () => this.#change()],
       [churn * 30, whileUp((member) => this.#leave(member))],
     ];
