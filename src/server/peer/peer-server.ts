@@ -241,8 +241,10 @@ export class PeerServer {
       if (hello.remembers === true) this.options.listener()?.rememberedBy(hello.from ?? 0n);
       return hello.from;
     }
-    this.logRefusal(hello, refusal);
-    call.refuse(refusal);
+    const { gate, listener } = this.options;
+    if (checkCreation(hello, gate) !== undefined && (hello.createdMs ?? 0) < (gate.createdMs?.() ?? 0))
+      listener()?.hasEarlierWrites(hello.from ?? 0n);
+    this.refuse(call, refusal);
     return undefined;
   }
 

@@ -74,7 +74,9 @@ export class LostEntries {
   receive(id: MemberId, { entriesLost, aheadOfLeader }: ClusterViewQuestion): void {
     if (entriesLost !== true && aheadOfLeader !== true) return;
     const { clock, logger } = this.options;
-    this.reports.set(id, { lostBy: entriesLost === true ? "peer" : "leader", atMs: clock.monotonicMs() });
+    const [lostBy, previous] = [entriesLost === true ? "peer" : "leader", this.reports.get(id)] as const;
+    this.reports.set(id, { lostBy, atMs: clock.monotonicMs() });
+    if (previous?.lostBy === lostBy) return;
     const fields = { "member-id": id };
     if (entriesLost === true)
       logger.warn("a peer has lost log entries that it had acknowledged, and must be replaced", fields);

@@ -316,6 +316,7 @@ export class LocalReplica implements Replica {
       removed: () => components.removal.reportedByPeer(),
       hasRun: (id) => components.lostEntries.hasRun(id),
       rememberedBy: (id) => this.entriesLost(components.lostEntries.lossShownBy(id)),
+      hasEarlierWrites: (id) => components.lostEntries.receive(id, { aheadOfLeader: true }),
       receiveSnapshot: (head) => components.receiver.receive(head),
       handleRequest: (from, request) => components.peerRequests.reply(from, request),
     };

@@ -258,6 +258,8 @@ export interface PeerListener {
   hasRun(id: MemberId): boolean;
   /** A peer has a record that this member has run before. Must be called before any message or snapshot passes between the two. */
   rememberedBy(id: MemberId): void;
+  /** A refused peer has the data from before this cluster was created again. May be called more than once. */
+  hasEarlierWrites(id: MemberId): void;
   /** Starts receiving a snapshot. To refuse the snapshot, throw an error; its message is sent to the peer. */
   receiveSnapshot(head: SnapshotHead): SnapshotSink;
   /**

@@ -88,6 +88,11 @@ it("keeps a member with data apart from the cluster that an emptied member and a
   rmSync(emptied.dataDir, { recursive: true });
   await Promise.all([emptied.start(), late.start()]);
   for (let count = 0; count < 10; count++) await put(late, "other");
+  intact.launch();
+  const metrics = async () => await (await fetch(`http://${late.endpoint}/metrics`)).text();
+  const report = `litecd_peer_entries_lost{Remote="${ID.toString(16)}",lost_by="leader"} 1`;
+  await vi.waitFor(async () => expect(await metrics()).toContain(report), polling);
+  await intact.end("SIGKILL");
   // The removal must not make the intact member exit with the advice to delete its data.
   await vi.waitFor(() => withClient(late, (t) => t.memberRemove({ ID })), polling);
   await Promise.all([emptied.end("SIGTERM"), late.end("SIGTERM")]);
