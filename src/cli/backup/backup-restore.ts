@@ -18,8 +18,7 @@ export async function restoreBackup(
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
     return await withBackupProgress((tools, controls) => {
-      const bump = ({ revision }: ReachedPoint): bigint =>
-        bumpRevision ?? tools.roundRevisionAbove(Math.max(known, revision)) - BigInt(revision);
+      const bump = ({ revision }: ReachedPoint): bigint => bumpRevision ?? tools.bumpFor(revision, known);
       return typeof destination === "string"
         ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
         : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination);

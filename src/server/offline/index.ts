@@ -4,7 +4,7 @@ export { boundNewSpace } from "../../runtime/v8-new-space.js";
 export type { Identity } from "../raft-log/types.js";
 export { createScratchDirectory } from "../sqlite/data-directory-files.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
-export { roundRevisionAbove } from "../state/file/restore.js";
+export { bumpFor } from "../state/revision-bump.js";
 export type { StateReader } from "../state/types.js";
 export {
   openRestoredState,

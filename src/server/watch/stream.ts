@@ -9,6 +9,7 @@ import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys/keys.js";
 import type { Contention } from "../../serving/watch-contention.js";
 import { allWatchersId } from "../../serving/watch-events.js";
+import { isFromOtherRestore } from "../state/revision-bump.js";
 import type { CatchUpReader } from "./catch-up.js";
 import { type CatchUpHost, catchUpStep } from "./catch-up-step.js";
 import type { BatchUsage } from "./unsent-events.js";
@@ -160,7 +161,8 @@ export class WatchStream implements EventSink {
       options.onEnd?.();
       return;
     }
-    const { startRevision } = options;
+    // A client of another restore would wait for its revision without any event. Revision 1 gives it a compaction error instead.
+    const startRevision = isFromOtherRestore(options.startRevision, revision) ? 1 : options.startRevision;
     const watcher: Watcher = {
       id: options.watchId === 0n ? this.allocateId() : options.watchId,
       options,

@@ -48,7 +48,8 @@ async function etcdBackup(value: string): Promise<BackupFixture> {
 }
 
 async function restoredOrigin(from: BackupFixture, dir = "data") {
-  expect(await litectl(["backup", "restore", from.url, `--data-dir=${from.path(dir)}`])).toMatchObject({ exitCode: 0 });
+  const flags = [`--data-dir=${from.path(dir)}`, "--bump-revision=1999999991"];
+  expect(await litectl(["backup", "restore", from.url, ...flags])).toMatchObject({ exitCode: 0 });
   return readOriginRecord(from.path(dir, "member"))?.origin;
 }
 
@@ -268,7 +269,7 @@ describe("backup restore", () => {
       "--at=2026-12-10T00:00:03Z",
       ...restoreFlags(member, [member]),
     );
-    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b2000000000\b/s);
+    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b2500000000\b/s);
     expect(text).toMatch(/rehearsal.*--output FILE/s);
     const init = ["bin/litecd.js", "init", "--no-serve", "--advertise=127.0.0.1", `--data-dir=${member.dataDir}`];
     expect(spawnSync(process.execPath, init).stderr.toString()).toContain("backup restore URL --output FILE");
@@ -279,18 +280,18 @@ describe("backup restore", () => {
       "ann\n",
       "found 1 leases\n0000000000000007\n",
     ]);
-    expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 2_000_000_001 } });
+    expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 2_500_000_001 } });
     expect((await litectl(["get", "a", "--rev=5", at])).stderr).toContain("compacted");
   });
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
     const argv = ["backup", "restore", backup.url, identity, `--output=${backup.path("out.db")}`];
-    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 2e9, output: backup.path("out.db") });
+    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 2.9e9, output: backup.path("out.db") });
     expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("already exists") });
     await using cluster = await ManagedCluster.empty(["--unsafe-no-fsync"]);
     await cluster.init(await cluster.allocate(), [`--snapshot=${backup.path("out.db")}`]);
     const { header, kvs } = await cluster.connect().raw.kv.range({ key: Buffer.from("z") });
-    expect([header?.revision, kvs.length]).toEqual([2_000_000_000n, 1]);
+    expect([header?.revision, kvs.length]).toEqual([2_900_000_000n, 1]);
   });
 
   it("needs a timeline if there are several, and raises the revision above all of them", async () => {
@@ -301,7 +302,7 @@ describe("backup restore", () => {
       128,
       expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}; cluster c1\n  ab00`),
     ]);
-    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 3e9 });
+    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 3.9e9 });
     rmSync(two.path("out.db"));
     const typings = [["enough):", "aa\r"]] as const;
     const { output } = await onTerminal([program.command, ...program.args, ...argv, "--bump-revision=0"], { typings });
@@ -356,7 +357,7 @@ describe("backup restore", () => {
         ...flags,
       );
     const same = (await restore("a", "a")).trimEnd().split("\n").at(-1)?.trim() ?? "";
-    expect(same).toBe("--timeline aaaaaaaaaaaaaaaa --rev 9 --bump-revision 1999999991");
+    expect(same).toBe("--timeline aaaaaaaaaaaaaaaa --rev 9 --bump-revision 2899999991");
     await own.writer.command({ $case: "leaseGrant", value: { id: 9n, ttlSeconds: 60n } }).ship();
     await restore("b", "b", ...same.split(" "));
     expect(await restore("b", "later")).toMatch(
@@ -401,7 +402,7 @@ describe("backup restore", () => {
     using own = await etcdBackup("etcd");
     expect(await own.restore()).toMatchObject({ revision: 2, timeMs: startMs, state: { keys: ["from=etcd"] } });
     await run("backup", "restore", own.url, `--output=${own.path("out.db")}`);
-    expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2e9, totalKey: 1 });
+    expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2.2e9, totalKey: 1 });
   });
 
   it("refuses a data directory that is not empty", async () => {

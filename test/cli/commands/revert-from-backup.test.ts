@@ -151,9 +151,9 @@ it("reverts a restored cluster to a time that its predecessor backed up", async 
   expect(reverted).toMatchObject({ exitCode: 0, stdout: "@@ -1 +1 @@\n-bad\n+good\nOK\n" });
   expect(reverted.stderr).toMatch(/^Read revision 2 at /);
   // Both timelines have the same cluster ID.
-  await expect.poll(list).toContain("revision 2000000001");
+  await expect.poll(list).toContain("revision 2300000001");
   await run("put", "k", "worse");
-  const own = ["revert", "k", "--to=2000000001", "--from-backup", url];
+  const own = ["revert", "k", "--to=2300000001", "--from-backup", url];
   expect(await run(...own)).toMatchObject({ exitCode: 0, stderr: containing("to which this cluster writes") });
   for (const command of [
     "user add root:r",

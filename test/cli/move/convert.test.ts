@@ -150,7 +150,7 @@ describe("snapshot convert", () => {
     await run("backup", "restore", folder.url, "--output", restored);
     await using etcd = await startEtcdFrom(restored, `${restored}.etcd`);
     await using theirs = createClient({ endpoints: etcd.endpoint });
-    const bumped = { revision: 2_000_000_000n, compactRevision: 2_000_000_000n };
+    const bumped = { revision: 2_500_000_000n, compactRevision: 2_500_000_000n };
     expect(await describeStore(theirs)).toEqual({ ...(await describeStore(ours)), ...bumped });
   });
 

@@ -149,9 +149,30 @@ describe("litecd init --snapshot", () => {
     await cluster.connect().put("a", "1");
     await cluster.connect().maintenance.snapshot().save(old);
     expect(await restore(`--snapshot=${old}`, "--keep-revisions")).toBe(2n);
-    expect(await restore(`--snapshot=${old}`)).toBe(2_000_000_000n);
+    expect(await restore(`--snapshot=${old}`)).toBe(2_200_000_000n);
     await expect(cluster.connect().raw.kv.range({ key: Buffer.from("a"), revision: 3n })).rejects.toThrow("compacted");
     await cluster.connect().maintenance.snapshot().save(idle);
-    expect(await restore(`--snapshot=${idle}`)).toBe(3_000_000_000n);
+    expect(await restore(`--snapshot=${idle}`)).toBe(4_000_000_000n);
+  });
+
+  it("ends the watches from a restore of another snapshot, whether that is older or newer", async () => {
+    await using cluster = await ManagedCluster.start(1);
+    const first = cluster.member(0);
+    const [older, newer] = [join(cluster.directory, "older.db"), join(cluster.directory, "newer.db")];
+    for (const file of [older, newer]) {
+      await cluster.connect().put("a", file);
+      await cluster.connect().maintenance.snapshot().save(file);
+    }
+    let seen: bigint | undefined;
+    for (const file of [older, newer, older]) {
+      await first.wipe();
+      await cluster.init(first, [`--snapshot=${file}`]);
+      const client = cluster.connect();
+      if (seen !== undefined) {
+        const events = client.watch("a", { from: seen + 1n })[Symbol.asyncIterator]();
+        await expect(events.next()).rejects.toThrow("compacted");
+      }
+      seen = (await client.raw.kv.put({ key: Buffer.from("a") })).header?.revision;
+    }
   });
 });

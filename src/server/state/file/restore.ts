@@ -3,20 +3,13 @@ import { crc32 } from "../../sqlite/checksum.js";
 import { removeTimeline } from "../backup-metadata.js";
 import { hashAll, hashMetadata } from "../checks/hash.js";
 import { compact } from "../kv/compaction-step.js";
+import { bumpFor } from "../revision-bump.js";
 import { openGap } from "../time/history-gaps.js";
 import type { Member } from "../types.js";
 import { StateStore } from "./state-file-connection.js";
 
 /** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
 export const revisionMax = 2 ** 43 - 1;
-
-/** Exceeds the writes that a lost cluster can have made after its last snapshot or upload, even during a long outage of the store. */
-const revisionMargin = 1_000_000_000n;
-
-/** Returns the default revision after a restore. `revision` is the highest that the old cluster is known to have reached. */
-export function roundRevisionAbove(revision: number): bigint {
-  return ((BigInt(revision) + 2n * revisionMargin - 1n) / revisionMargin) * revisionMargin;
-}
 
 /** Thrown if a revision bump would exceed the maximum revision. */
 export class RevisionLimit extends Error {
@@ -67,9 +60,7 @@ export function defaultBump(options: Pick<RestoreStateOptions, "dir" | "file">):
   return withStore(options, (store) =>
     store.read(() => {
       const revision = store.tables.meta.number("revision") ?? 1;
-      return store.tables.meta.text("raised_to") === `${revision}`
-        ? 0n
-        : roundRevisionAbove(revision) - BigInt(revision);
+      return store.tables.meta.text("raised_to") === `${revision}` ? 0n : bumpFor(revision);
     }),
   );
 }
