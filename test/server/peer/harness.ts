@@ -39,6 +39,8 @@ export class RecordingListener implements PeerListener {
   reply: (request: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
 
   messages(messages: readonly Message[]): void {
+
+  hasEarlierWrites(): void {}
     this.received.push(...messages);
   }
 
