@@ -39,8 +39,6 @@ export class RecordingListener implements PeerListener {
   reply: (request: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
 
   messages(messages: readonly Message[]): void {
-
-  hasEarlierWrites(): void {}
     this.received.push(...messages);
   }
 
@@ -67,6 +65,8 @@ export class RecordingListener implements PeerListener {
   rememberedBy(id: MemberId): void {
     this.witnesses.add(id);
   }
+
+  hasEarlierWrites(): void {}
 
   receiveSnapshot(head: SnapshotHead): SnapshotSink {
     return this.sink(head);
