@@ -130,9 +130,10 @@ export class Inspector {
 
   /** A flag that is missing on one member must not disclose the store. A stopped backup raises an alert, and can catch up. */
   async #isDowngrade(listing: Timeline, signal: AbortSignal): Promise<boolean> {
-    const { config, replica, store } = this.#options;
+    const { config, replica, store, members } = this.#options;
     if (config.recipients.length > 0) return false;
     if (replica.state.backupTimeline()?.encryptedUrl === store.url || isEncrypted(listing)) return true;
+    await members.confirmNoRecipient();
     // A restored cluster starts its own timeline, but has the data of another.
     return listing.snapshots.length === 0 && (await hasEncryptedTimeline(store, signal));
   }

@@ -8,7 +8,7 @@ import { formatSpan } from "../../backup/verdict.js";
 import type { BackupAccess } from "../replica/backup-access.js";
 import { failureToError } from "../replica/leadership/leader-calls.js";
 import type { Peers, Replica } from "../replica/types.js";
-import { describeRecipients } from "./recipients.js";
+import { describeRecipients, WrongRecipients } from "./recipients.js";
 
 export interface AskingMember {
   readonly replica: Replica & { readonly backup: Pick<BackupAccess, "state"> };
@@ -87,6 +87,25 @@ export class MemberSettings {
     }
   }
 
+  /** For a member without a recipient. Throws WrongRecipients if another member is known to have one. */
+  assertNoRecipient(): void {
+    const { name } = this.#members().find(({ state }) => (state?.recipients.length ?? 0) > 0) ?? {};
+    if (name === undefined) return;
+    throw new WrongRecipients(
+      `the leader has no --backup-recipient, but member ${name} has one: set it on all members`,
+    );
+  }
+
+  /** The same check for a member that may have only just started. Every connected member must have responded. */
+  async confirmNoRecipient(): Promise<void> {
+    const { replica, peers } = this.#member;
+    const connected = replica.state.members().filter(({ id }) => peers.connectedSinceMs(id) !== undefined);
+    if (this.hasNewConnection) await this.refresh();
+    this.assertNoRecipient();
+    if (connected.some(({ id }) => !this.#known.has(id)))
+      throw new WrongRecipients("a plaintext backup must wait until all connected members report their flags");
+  }
+
   /** The longest retention that any member is known to have, where 0 is the longest, and whether every member's is known. */
   retention(ownMs: number): { readonly longestMs: number; readonly isKnown: boolean } {
     const states = this.#members().map(({ state }) => state);
@@ -144,7 +163,7 @@ function describePlace({ url, probeError }: BackupState, leader: BackupState): s
 function describeKeys({ recipients }: BackupState, leader: BackupState): string | undefined {
   if (recipients.join() === leader.recipients.join()) return undefined;
   if (recipients.length === 0) return `no --backup-recipient, ${stops}`;
-  if (!leader.encrypted) return "a --backup-recipient, but the leader has none, so the backup is not encrypted";
+  if (!leader.encrypted) return "a --backup-recipient, but the leader has none";
   // A leader without a recipient reports that itself.
   if (leader.recipients.length === 0) return undefined;
   const keys = `(${describeRecipients(recipients)}) from the leader's (${describeRecipients(leader.recipients)})`;

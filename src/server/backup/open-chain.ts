@@ -61,8 +61,10 @@ export class OpenChain {
     return this.tail !== undefined && this.tail.index < this.#options.replica.status().appliedIndex;
   }
 
+  /** Throws WrongRecipients. */
   startWrite(signal: AbortSignal): WriteOptions {
-    const { store, config } = this.#options;
+    const { store, config, members } = this.#options;
+    if (config.recipients.length === 0) members.assertNoRecipient();
     this.hasWritten = true;
     return { store, timeline: this.timeline, recipients: config.recipients, signal };
   }

@@ -228,6 +228,41 @@ describe("an encrypted backup", () => {
     await runWith(usual, 2);
   });
 
+  it("is not started or continued in plaintext while another member has a recipient", async () => {
+    using folder = new BackupFolder();
+    // The long timeout keeps the other member from being elected.
+    const flags = [...folder.flags, "--heartbeat-interval=20", "--initial-election-tick-advance=false"];
+    await using cluster = await Cluster.create({ program: litecd, size: 2, flags });
+    const [bare, other] = [cluster.member(1), cluster.member(2)];
+    const keyed = [await newRecipient(), "--election-timeout=50000"];
+    const expectRefusal = async (): Promise<void> => {
+      await expect.poll(async () => (await backupState(bare)).problems, polling).toHaveLength(1);
+      const names = folder.names();
+      await write(bare);
+      expect(await backupState(bare, true)).toMatchObject({
+        failing: true,
+        lastError: expect.stringContaining("member m2 has one"),
+      });
+      expect(folder.names().filter((name) => !names.includes(name))).toEqual([]);
+    };
+    await Promise.all([bare.start(), other.start(keyed)]);
+    await expectRefusal();
+    expect(folder.names()).toEqual([]);
+
+    await other.end("SIGKILL");
+    await other.start(["--election-timeout=50000"]);
+    await caughtUp(bare);
+    await other.end("SIGKILL");
+    await other.start(keyed);
+    await expectRefusal();
+
+    const names = folder.names();
+    for (const member of [other, bare]) await member.end("SIGKILL");
+    await Promise.all([bare.start(), other.start(keyed)]);
+    await expectRefusal();
+    expect(folder.names()).toEqual(names);
+  });
+
   it("stops while a member without a recipient leads, and then catches up", async () => {
     using folder = new BackupFolder();
     const flags = [...quickTicks, ...folder.flags];

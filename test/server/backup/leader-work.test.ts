@@ -42,7 +42,11 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
       backup: { firstIndex: Infinity, ...replica.backup },
     },
     writer: { name: "one", host: "host", clientUrls: [] },
-    members: { retention: (longestMs: number) => ({ longestMs, isKnown: true }) },
+    members: {
+      retention: (longestMs: number) => ({ longestMs, isKnown: true }),
+      assertNoRecipient: vi.fn(),
+      confirmNoRecipient: vi.fn(),
+    },
     origin: "empty",
     store,
     progress: new Progress(clock, silentLogger),

@@ -55,6 +55,7 @@ async function setUp(backup: BackupFixture) {
     logger,
     clock: systemClock,
     retainFrom: vi.fn(),
+    members: { assertNoRecipient: vi.fn() },
     observer: { uploaded: vi.fn() },
     peers: { ask: async () => ({}), connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
   };
