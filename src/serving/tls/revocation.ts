@@ -1,7 +1,7 @@
 /**
  * Certificate revocation lists (CRLs). The list is reloaded for every handshake, and every presented certificate is checked against it. As
  * in etcd, certificates are matched by serial number alone, and the list's signature is not verified. Supplying an authentic list is the
- * operator's responsibility. If the file becomes unreadable, the previous list stays in effect, whereas etcd rejects every connection.
+ * operator's responsibility. While the file is unusable, every certificate is rejected, because the file may revoke any of them.
  */
 import type { X509Certificate } from "node:crypto";
 import { decodeText } from "../../base/text/text-encoding.js";
@@ -22,7 +22,6 @@ export class RevocationList {
   private readonly logger: Logger;
   private bytes: Buffer;
   private serials: ReadonlySet<bigint>;
-  private lastReloadError: string | undefined;
 
   /** Throws {@link TlsRefused}. */
   constructor(file: NamedFile, logger: Logger) {
@@ -32,9 +31,14 @@ export class RevocationList {
     this.serials = parseSerials(file, this.bytes);
   }
 
-  /** Returns an error message for the first revoked certificate in the chain, or undefined if there is none. */
+  /** Returns an error message if the chain has a revoked certificate or the file is unusable, and otherwise undefined. */
   problem(chain: Iterable<X509Certificate>): string | undefined {
-    this.refresh();
+    try {
+      this.refresh();
+    } catch (error) {
+      if (!(error instanceof TlsRefused)) throw error;
+      return error.message;
+    }
     for (const certificate of chain) {
       const serial = getSerial(certificate);
       if (this.serials.has(serial)) return `certificate serial ${serial.toString(16)} revoked`;
@@ -43,25 +47,11 @@ export class RevocationList {
   }
 
   private refresh(): void {
-    try {
-      const bytes = readNamed(this.file);
-      if (bytes.equals(this.bytes)) return;
-      this.serials = parseSerials(this.file, bytes);
-      this.bytes = bytes;
-      this.lastReloadError = undefined;
-      this.logger.info("reloaded certificate revocation list", {
-        file: this.file.path,
-        revoked: this.serials.size,
-      });
-    } catch (error) {
-      if (!(error instanceof TlsRefused)) throw error;
-      if (error.message !== this.lastReloadError) {
-        this.logger.warn("failed to reload certificate revocation list; still using the previous one", {
-          error: error.message,
-        });
-      }
-      this.lastReloadError = error.message;
-    }
+    const bytes = readNamed(this.file);
+    if (bytes.equals(this.bytes)) return;
+    this.serials = parseSerials(this.file, bytes);
+    this.bytes = bytes;
+    this.logger.info("reloaded certificate revocation list", { file: this.file.path, revoked: this.serials.size });
   }
 }
 

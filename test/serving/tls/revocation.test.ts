@@ -59,24 +59,24 @@ describe("a revocation list", () => {
     expect(list.problem(chain)).toContain("revoked");
   });
 
-  it("is reloaded when it changes, and stays in force if the new file is unusable", async () => {
-    const lines: string[] = [];
+  it("is reloaded when it changes, and rejects every certificate while the file is unusable", async () => {
     const path = issuer.write("changing.pem", await issuer.revocationList([]));
-    const list = openList(path, lines);
+    const list = openList(path);
     expect(revocationProblem(list, bad)).toBeUndefined();
     const full = await issuer.revocationList([bad]);
     writeFileSync(path, full);
     expect(revocationProblem(list, bad)).toContain("revoked");
     for (const broken of ["", full.slice(0, 200), full.replace("END", "EMD"), "nonsense"]) {
       writeFileSync(path, broken);
-      expect(revocationProblem(list, bad)).toContain("revoked");
-      expect(revocationProblem(list, bad)).toContain("revoked");
+      expect(revocationProblem(list, good)).toContain("is not a valid revocation list");
     }
     rmSync(path);
-    expect(revocationProblem(list, bad)).toContain("revoked");
-    const warnings = lines.filter((line) => line.includes("still using the previous one"));
-    expect(warnings.length).toBeGreaterThan(1);
-    expect(new Set(warnings.map((line) => line.replace(/"ts":"[^"]*"/, ""))).size).toBe(warnings.length);
+    expect(revocationProblem(list, good)).toContain("cannot be read");
+    writeFileSync(path, full);
+    expect([good, bad].map((one) => revocationProblem(list, one))).toEqual([
+      undefined,
+      expect.stringContaining("revoked"),
+    ]);
     writeFileSync(path, await issuer.revocationList([]));
     expect(revocationProblem(list, bad)).toBeUndefined();
   });
