@@ -20,9 +20,10 @@ interface FileContent {
 
 /** Applies the file's settings. As in etcd, unknown keys are ignored, and the last of duplicate keys wins. Throws ConfigError. */
 export function readConfigFile(content: string, settings: Settings): FileContent {
-  const empty = { message: "the config file is empty: using the defaults for all settings", fields: {} };
-  if (content.trim() === "") return { warnings: [empty], written: [] };
   const { root, repeated, written } = parseDocument(content);
+  // A failed template or a full disk leaves such a file, and the defaults have no TLS and another data directory.
+  if (Object.keys(root).length === 0)
+    throw new ConfigError("the config file has no settings: restore its content, or set at least data-dir in it", 2);
   const duplicates = repeated.map((problem) => ({ message: "duplicate key in the config file", fields: { problem } }));
   return { warnings: [...duplicates, ...readMapping(root, "", settings)], written };
 }
@@ -110,11 +111,8 @@ function parseDocument(content: string): Parsed {
     if (problem !== undefined) throw problem;
     yaml.visit(document, { Scalar: preserveSourceText });
     const root = mapping(document.toJS() ?? {}, "the config file");
-    return {
-      root,
-      repeated: repeated.map(({ message }) => firstLine(message)),
-      written: listKeys(document, document.contents, []),
-    };
+    const written = listKeys(document, document.contents, []);
+    return { root, repeated: repeated.map(({ message }) => firstLine(message)), written };
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     throw new ConfigError(`failed to read the config file: ${firstLine(errorMessage(error))}`);

@@ -166,6 +166,8 @@ export interface ServerConfig {
   readonly dataDir: string;
   /** @internal Data directories from settings that were ignored. The member refuses to start without data while one has a member. */
   readonly ignoredDataDirs?: readonly string[];
+  /** @internal An ignored setting that would make this member one of several. The member then refuses to start without data. */
+  readonly ignoredCluster?: string;
   /** Separate directory for the Raft log. If undefined, the log is in the data directory. */
   readonly walDir: string | undefined;
   /** The Raft log is compacted when it holds this many applied entries in addition to `snapshotCatchUpEntries`. Default: 10000. */

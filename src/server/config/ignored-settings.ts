@@ -4,6 +4,7 @@
  */
 import { closestMatch, editDistance } from "../../base/text/did-you-mean.js";
 import { isSecureUrl } from "../../serving/listen/urls.js";
+import type { ServerConfig } from "./config.js";
 import { BadValue } from "./flag-types.js";
 import { type FlagName, type FlagValues, flags } from "./flags.js";
 import { ConfigError, Settings } from "./settings.js";
@@ -33,6 +34,7 @@ const onlyTls = (wanted: readonly string[], actual: readonly string[]): boolean 
   wanted.every(isSecureUrl) ? actual.every(isSecureUrl) : !wanted.some(isSecureUrl) || actual.some(isSecureUrl);
 
 const rules: Readonly<Partial<Record<FlagName, Rule>>> = {
+  "config-file": anyValue,
   "backup-url": sameValue,
   "backup-recipient": (wanted: Value, actual: Value) => [wanted].flat().every((key) => actual.includes(key)),
   "backup-interval": atMost,
@@ -71,25 +73,23 @@ const rules: Readonly<Partial<Record<FlagName, Rule>>> = {
 };
 
 /** Names that are too far from a flag's for a typo, such as `backup-encryption-key`, or `ca-file` of etcd 3.3. The first match counts. */
-const keywords: readonly (readonly [RegExp, FlagName])[] = [
+const keywords: readonly (readonly [RegExp, flag: FlagName, peerFlag?: FlagName])[] = [
+  [/^discovery(-url)?$/, "discovery-endpoints"],
+  [/^conf(ig)?(-?file|-path)?$/, "config-file"],
   [/recipient|^backup-.*(encrypt|key$)|^encrypt.*backup/, "backup-recipient"],
-  [/^peer-.*(ca-file$|trusted-ca)/, "peer-trusted-ca-file"],
-  [/^(client-)?(ca-file$|trusted-ca)/, "trusted-ca-file"],
-  [/^peer-.*cert-auth/, "peer-client-cert-auth"],
-  [/cert-auth/, "client-cert-auth"],
-  [/^peer-.*\bcrl\b/, "peer-crl-file"],
-  [/\bcrl\b/, "client-crl-file"],
-  [/^peer-.*allowed-cn/, "peer-cert-allowed-cn"],
-  [/allowed-cn/, "client-cert-allowed-cn"],
-  [/^peer-.*allowed-host/, "peer-cert-allowed-hostname"],
-  [/allowed-host/, "client-cert-allowed-hostname"],
+  [/^(client-|peer-.*)?(ca-file$|trusted-ca)/, "trusted-ca-file", "peer-trusted-ca-file"],
+  [/cert-auth/, "client-cert-auth", "peer-client-cert-auth"],
+  [/\bcrl\b/, "client-crl-file", "peer-crl-file"],
+  [/allowed-cn/, "client-cert-allowed-cn", "peer-cert-allowed-cn"],
+  [/allowed-host/, "client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
 ];
 
 /** `isGuess` is true if only a keyword matches. The value then need not have the flag's syntax. */
 function intendedFlag(name: string): { readonly flag: FlagName; readonly isGuess?: boolean } | undefined {
   const nearest = closestMatch(name, Object.keys(flags)) as FlagName | undefined;
   const edits = nearest === undefined ? Infinity : editDistance(name, nearest);
-  const [, guess] = keywords.find(([pattern]) => pattern.test(name)) ?? [];
+  const [, flag, peerFlag = flag] = keywords.find(([pattern]) => pattern.test(name)) ?? [];
+  const guess = name.startsWith("peer-") ? peerFlag : flag;
   if (guess !== undefined && edits > 1) return { flag: guess, isGuess: true };
   // One word, as in ETCD_HOST, is no abbreviation of a flag.
   return nearest !== undefined && (edits <= 2 || name.includes("-")) ? { flag: nearest } : undefined;
@@ -109,7 +109,7 @@ export function assertProtected(written: readonly WrittenSetting[], values: Flag
     const problem =
       setting.text === ""
         ? "is empty: pass an age public key, or remove the setting to back up without encryption"
-        : `would be ignored, which weakens backup, TLS or authentication: set ${flag} once, under that name, and in the config file if there is one; or remove this setting`;
+        : `would be ignored, which can weaken backup, TLS or authentication: set ${flag} once, under that name, and in the config file if there is one; or remove this setting`;
     throw new ConfigError(`${setting.label} ${problem}`, 2);
   }
 }
@@ -137,10 +137,24 @@ function isHonoured(
   return rule(wanted.values()[flag] as never, values[flag] as never, values);
 }
 
-/** Returns the data directories that the written settings name, or imply through the member's name, other than the one in effect. */
-export function ignoredDataDirs(written: readonly WrittenSetting[], dataDir: string): readonly string[] {
-  const given = (flag: FlagName): readonly string[] =>
-    written.flatMap(({ name, text }) => (text !== "" && intendedFlag(name)?.flag === flag ? [text] : []));
-  const dirs = given("data-dir");
-  return (dirs.length > 0 ? dirs : given("name").map((name) => `${name}.etcd`)).filter((dir) => dir !== dataDir);
+/**
+ * Finds the ignored settings that matter only to a member without data: the data directories that they name, or imply through the member's
+ * name, and a setting without which the member would form a cluster of its own.
+ */
+export function findIgnored(
+  written: readonly WrittenSetting[],
+  { dataDir, initialCluster, initialClusterState }: ServerConfig,
+): Pick<ServerConfig, "ignoredDataDirs" | "ignoredCluster"> {
+  const given = (flag: FlagName): readonly WrittenSetting[] =>
+    written.filter(({ name, text }) => text !== "" && intendedFlag(name)?.flag === flag);
+  const [named, implied] = [given("data-dir").map(({ text }) => text), given("name").map(({ text }) => `${text}.etcd`)];
+  const dirs = (named.length > 0 ? named : implied).filter((dir) => dir !== dataDir);
+  const [cluster] = [
+    ...given("initial-cluster").filter(({ text }) => new Set(text.match(/[^\s,=]+=/g)).size > 1),
+    ...given("initial-cluster-state").filter(({ text }) => text === "existing"),
+    ...given("discovery-srv"),
+    ...given("discovery-endpoints"),
+  ];
+  const ignoredCluster = initialCluster.length === 1 && initialClusterState === "new" ? cluster?.label : undefined;
+  return { ...(dirs.length > 0 && { ignoredDataDirs: dirs }), ...(ignoredCluster !== undefined && { ignoredCluster }) };
 }

@@ -11,7 +11,7 @@ import { gatesWithoutEffect } from "./feature-gates.js";
 import type { ServerFlag } from "./flag-types.js";
 import { flags, obsoleteFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
-import { assertProtected, ignoredDataDirs, type WrittenSetting } from "./ignored-settings.js";
+import { assertProtected, findIgnored, type WrittenSetting } from "./ignored-settings.js";
 import { managedFlags } from "./managed-flags.js";
 import { ConfigError, findTarget, isSwitch, Settings, type Target, withErrorPrefix } from "./settings.js";
 
@@ -98,9 +98,8 @@ export function parseConfigWith(
   const build: CheckedBuild = (from, inFile = []) => {
     const built = withinMemory(buildServer(from), from, memoryLimitBytes);
     const written = [...writtenArguments(settings, from !== settings), ...writtenVariables(env), ...inFile];
-    assertProtected(written, from.values());
-    const dirs = ignoredDataDirs(written, built.dataDir);
-    const config = dirs.length === 0 ? built : { ...built, ignoredDataDirs: dirs };
+    assertProtected(written, { ...from.values(), "config-file": configFile(env, settings) ?? "" });
+    const config = { ...built, ...findIgnored(written, built) };
     const useConsoleFormat = isAtTerminal === true && !from.isSet("log-format");
     return useConsoleFormat ? { ...config, log: { ...config.log, format: "console" } } : config;
   };
@@ -133,10 +132,8 @@ type CheckedBuild = (settings: Settings, inFile?: readonly WrittenSetting[]) => 
 
 /** A later flag may override an earlier one on purpose. The exception is the recipient, because `age` takes that flag repeatedly. */
 function writtenArguments(settings: Settings, hasFile: boolean): readonly WrittenSetting[] {
-  return settings
-    .commandArguments()
-    .filter(({ name }) => hasFile || name === "backup-recipient")
-    .map(({ name, value }) => ({ label: `--${name}`, name, text: value }));
+  const doubtful = settings.commandArguments().filter(({ name }) => hasFile || name === "backup-recipient");
+  return doubtful.map(({ name, value }) => ({ label: `--${name}`, name, text: value }));
 }
 
 /** Includes the variables with a mistaken prefix. */
@@ -149,10 +146,8 @@ function writtenVariables(env: Environment): readonly WrittenSetting[] {
 
 /** Whether Kubernetes has injected the variable for a Service, such as one named etcd-backup. */
 export function isServiceLink(variable: string, text: string): boolean {
-  return (
-    /_SERVICE_(HOST$|PORT)|_PORT_\d+_(TCP|UDP|SCTP)/.test(variable) ||
-    /_PORT=(tcp|udp|sctp):/.test(`${variable}=${text}`)
-  );
+  if (/_SERVICE_(HOST$|PORT)|_PORT_\d+_(TCP|UDP|SCTP)/.test(variable)) return true;
+  return variable.endsWith("_PORT") && /^(tcp|udp|sctp):/.test(text);
 }
 
 function fromFlags(env: Environment, settings: Settings, build: CheckedBuild): ParsedConfig {
@@ -172,12 +167,8 @@ function fromFile(path: string, content: string, ignored: readonly string[], bui
     message: "using a config file: other flags and environment variables are ignored",
     fields: { path, ignored: ignored.join(", ") },
   };
-  const ignoredWarnings = ignored.length === 0 ? [] : [ignoredWarning];
-  return {
-    kind: "config",
-    config,
-    warnings: [...ignoredWarnings, ...found, ...noEffectWarnings(settings), ...configWarnings(config)],
-  };
+  const warnings = [...found, ...noEffectWarnings(settings), ...configWarnings(config)];
+  return { kind: "config", config, warnings: ignored.length === 0 ? warnings : [ignoredWarning, ...warnings] };
 }
 
 function readConfigText(path: string, readFile: (path: string) => string): string {

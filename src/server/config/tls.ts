@@ -75,7 +75,9 @@ function checkListenFlags(
   }
 }
 
-function sides(config: ServerConfig): readonly (readonly [TlsConfig, urls: readonly string[]])[] {
+type Side = readonly [TlsConfig, urls: readonly string[]];
+
+function sides(config: ServerConfig): readonly Side[] {
   return [
     [config.clientTls, [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls]],
     [config.peerTls, config.listenPeerUrls],
@@ -100,26 +102,22 @@ export function assertTlsEnforced(config: ServerConfig): void {
 
 /** Returns warnings about ports that are less protected than they seem. */
 export function tlsWarnings(config: ServerConfig): readonly ConfigWarning[] {
-  return [
-    ...sides(config).flatMap(([tls, urls]) => warningsForSide(tls, urls)),
-    ...(sharesCa(config) ? [sharedCaWarning] : []),
-  ];
+  return [...sides(config).flatMap(warningsForSide), ...(sharesCa(config) ? [sharedCaWarning] : [])];
 }
 
-function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly ConfigWarning[] {
+function warningsForSide([tls, urls]: Side): readonly ConfigWarning[] {
   const fields = { side: tls.side };
-  const isUsed = urls.some(isSecureUrl);
   const messages: (readonly [boolean, string])[] = [
     [
       tls.requireCertificate && urls.some((url) => !isSecureUrl(url)),
       "client certificates are required, but cannot be enforced on listen URLs without https",
     ],
     [
-      tls.requireCertificate && isUsed && tls.trustedCaFile === undefined && tls.nameRule.kind !== "any",
+      tls.requireCertificate && tls.trustedCaFile === undefined && tls.nameRule.kind !== "any",
       "client certificates are required, but no CA file is set: certificates from any public CA are accepted",
     ],
     [
-      isUsed && tls.side === "peer" && tls.identity?.kind === "selfSigned",
+      tls.side === "peer" && tls.identity?.kind === "selfSigned",
       "with --peer-auto-tls, peer traffic is encrypted but peers are not authenticated",
     ],
   ];

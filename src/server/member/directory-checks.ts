@@ -44,13 +44,16 @@ export function assertUsable(config: ServerConfig): void {
   if (config.accessLog !== undefined) assertAppendable(config.accessLog.path);
 }
 
-/** Otherwise, moving the settings into a config file that lacks `data-dir` would start an empty store beside the data. */
+/** Otherwise, moving the settings into a config file that lacks one of them would start an empty store beside the data or the cluster. */
 function assertNoIgnoredData(config: ServerConfig): void {
+  if (hasData(memberDirectory(config))) return;
   const used = config.ignoredDataDirs?.find((dataDir) => hasData(memberDirectory({ ...config, dataDir })));
-  if (used === undefined || hasData(memberDirectory(config))) return;
+  const setting =
+    used === undefined ? config.ignoredCluster : `${used} holds a member's data, but the setting that selects it`;
+  if (setting === undefined) return;
   throw new ConfigError(
-    `refusing to create an empty store in ${config.dataDir}: ${used} holds a member's data, but the setting that selects it is ` +
-      "misspelled or overridden by the config file. Set data-dir to that directory, in the config file if there is one; or remove that setting",
+    `refusing to create an empty store in ${config.dataDir}: ${setting} is misspelled or overridden by the config file. ` +
+      "Write that setting under its correct name, in the config file if there is one; or remove it",
     2,
   );
 }

@@ -124,8 +124,8 @@ describe("line breaks", () => {
   });
 });
 
-describe("an empty file", () => {
-  it("gives the defaults with a warning", () => {
-    expect(warningsOf(line, file("\n"))).toEqual([expect.stringContaining("the config file is empty")]);
+describe("a file without settings", () => {
+  it.each(["", "\n", "\uFEFF", "# generated\n", "---\n", "{}", "null"])("is refused: %j", (content) => {
+    expect(errorOf(line, file(content))).toMatch(/^2 the config file has no settings/);
   });
 });

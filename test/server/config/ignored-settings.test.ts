@@ -33,6 +33,10 @@ describe("a setting that protects the member", () => {
     ["ETCD_ROOT_PASSWORD_FILE", "/secret"],
     ["ECTD_BACKUP_RECIPIENT", key],
     ["BACKUP_RECIPIENT", key],
+    ["ETCD_CONFIGFILE", "c.yaml"],
+    ["ETCD_CONF_FILE", "c.yaml"],
+    ["ETCD_CONFIG", "c.yaml"],
+    ["LITECD_CONFIG_FILE", "c.yaml"],
   ])("stops the start if it is written as %s=%s", (variable, text) => {
     const error = errorOf("--backup-url=s3://b/p", { env: { [variable]: text } });
     expect(error).toMatch(new RegExp(`^2 ${variable} `));
@@ -58,7 +62,7 @@ describe("a setting that protects the member", () => {
   it.each<[string, string, string]>([
     ["ETCD_BACKUP_RECIPIENT", key, backup],
     ["ETCD_BACKUP_RECIPIENT", key, `${backup}backup-recipient: ${otherKey}`],
-    ["ETCD_BACKUP_URL", "s3://b/p", "\n"],
+    ["ETCD_BACKUP_URL", "s3://b/p", "name: a"],
     ["ETCD_BACKUP_RETENTION", "0", backup],
     ["ETCD_TRUSTED_CA_FILE", "ca", tls],
     ["ETCD_TLS_MIN_VERSION", "TLS1.3", tls],
@@ -86,6 +90,7 @@ describe("a setting that protects the member", () => {
     ["a weaker value", { ETCD_BCRYPT_COST: "4", ETCD_AUTO_TLS: "true", ETCD_CLIENT_CERT_AUTH: "false" }, tls],
     ["a flag that is documented as ignored", { ETCD_CLIENT_CERT_FILE: "c", ETCD_CLIENT_KEY_FILE: "k" }, tls],
     ["placeholders", { ETCD_BACKUP_URL: "", ETCD_BACKUP_RECIPIENT: "", ETCD_TRUSTED_CA_FILE: "" }, "backup-recipient:"],
+    ["another name for the file", { ETCD_CONF_FILE: "c.yaml", ETCD_CONFIG_FILE: "", ETCD_CONF_DIR: "d" }, backup],
     ["a switch that is off", { ETCD_BACKUP_ENCRYPT: "false" }, backup],
     [
       "variables of other programs",
@@ -128,6 +133,31 @@ function directories(): { readonly used: string; readonly empty: string } {
   mkdirSync(empty);
   return { used, empty };
 }
+
+describe("an ignored setting that names other members", () => {
+  const two = "a=http://a:2380,b=http://b:2380";
+
+  it.each<[string, string]>([
+    ["ETCD_INITIAL_CLUSTER", two],
+    ["ETCD_INITAL_CLUSTER", two],
+    ["ETCD_INITIAL_CLUSTER_STATE", "existing"],
+    ["ETCD_DISCOVERY_SRV", "example.com"],
+    ["ETCD_DISCOVERY_ENDPOINTS", "d:2379"],
+    ["ETCD_DISCOVERY", "https://d/token"],
+  ])("stops a member from bootstrapping alone, but not from restarting: %s", (variable, text) => {
+    const { used, empty } = directories();
+    const start = (content: string) => () =>
+      assertUsable(configOf(withFile, { ...file(content), env: { [variable]: text } }));
+    expect(start(`data-dir: ${empty}`)).toThrow(`${variable} is misspelled or overridden`);
+    expect(start(`data-dir: ${used}`)).not.toThrow();
+    expect(start(`data-dir: ${empty}\nname: a\ninitial-cluster: ${two}`)).not.toThrow();
+  });
+
+  it("is not assumed for one member with several URLs", () => {
+    const env = { ETCD_INITIAL_CLUSTER: "a=http://a:1,a=http://a:2", ETCD_INITIAL_CLUSTER_STATE: "new" };
+    expect(configOf(withFile, { ...file("name: a"), env }).ignoredCluster).toBeUndefined();
+  });
+});
 
 describe("an ignored data directory", () => {
   it("stops a member without data from starting while it holds a member", () => {

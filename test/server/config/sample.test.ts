@@ -17,8 +17,8 @@ describe("the sample config file", () => {
     expect(readFileSync(path, "utf8")).toBe(sample);
   });
 
-  it("yields the default config, both as it is and with every option uncommented", () => {
-    for (const content of [sample, uncommented]) {
+  it("yields the default config, with one option or every option uncommented", () => {
+    for (const content of [sample.replace("#name:", "name:"), uncommented]) {
       expect(configOf("--config-file c.yaml", file(content))).toEqual(defaultConfig());
       expect(warningsOf("--config-file c.yaml", file(content))).toEqual([]);
     }
