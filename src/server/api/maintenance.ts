@@ -211,6 +211,7 @@ async function downgrade(
       return { header: headerNow(replica), version: clusterVersion(deps) };
     case rpc.DowngradeRequest_DowngradeAction.ENABLE: {
       const target = await validateDowngrade(deps, request.version, context);
+      await deps.accounts?.beforeDowngrade(context);
       return proposeDowngrade(deps, { ...request, version: target }, context);
     }
     case rpc.DowngradeRequest_DowngradeAction.CANCEL:

@@ -4,7 +4,7 @@
  * then contain that id. No clock is involved.
  */
 import { randomBytes } from "node:crypto";
-import { status, WireError } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
 import { Mutex } from "../../base/async/mutex.js";
 import { writeAtomically } from "../../base/files/atomic-write.js";
 import { isSystemError } from "../../base/go/system-errors.js";
@@ -27,6 +27,12 @@ export interface AccountsOptions {
 
 /** Beyond this number of deleted users, the oldest are forgotten, and every new account gets an id. */
 const deletedMax = 1000;
+const olderMembers = {
+  code: Code.FAILED_PRECONDITION,
+  message:
+    "cannot delete a user during an upgrade or downgrade, because an earlier release would let its certificates open a later user of " +
+    "that name: upgrade all members first, or cancel the downgrade; until then, 'litectl user revoke-role' removes the user's access",
+};
 
 export class Accounts implements AccountHooks {
   readonly #options: AccountsOptions;
@@ -43,7 +49,7 @@ export class Accounts implements AccountHooks {
     await store.change((document) => {
       // If the command were proposed, a concurrent deletion could let it succeed.
       if (replica.state.auth().user(user) !== undefined) throw new WireError(status.UserAlreadyExist);
-      return withNewAccount(document, user, this.#hasIds());
+      return withNewAccount(document, user);
     }, wait);
     await this.save();
   }
@@ -53,17 +59,18 @@ export class Accounts implements AccountHooks {
     await store.change((document) => {
       const [auth, { accounts = [], listsAllDeleted }] = [replica.state.auth(), document];
       if (auth.user(user) === undefined) throw new WireError(status.UserNotFound);
-      if (!this.#hasIds()) return listsAllDeleted === true ? { ...document, listsAllDeleted: undefined } : document;
+      if (compareVersions(replica.state.clusterVersion() ?? "0", "3.9.0") < 0) throw new WireError(olderMembers);
       const deleted = accounts.filter((account) => auth.user(account.user) === undefined);
       const forgotten = new Set(deleted.slice(0, -deletedMax));
       const added = accounts.some((account) => account.user === user) ? [] : [{ user }];
-      const remaining = accounts.filter((account) => !forgotten.has(account));
-      return {
-        ...document,
-        accounts: [...remaining, ...added],
-        listsAllDeleted: listsAllDeleted && forgotten.size === 0,
-      };
+      const listed = [...accounts.filter((account) => !forgotten.has(account)), ...added];
+      return { ...document, accounts: listed, listsAllDeleted: listsAllDeleted && forgotten.size === 0 };
     }, wait);
+  }
+
+  /** An earlier release does not list the users that it deletes. */
+  async beforeDowngrade(wait: WaitOptions): Promise<void> {
+    await this.#options.store.change((document) => ({ ...document, listsAllDeleted: false }), wait);
   }
 
   /** The periodic sweep alone would leave an open connection a moment to use the new account. */
@@ -90,21 +97,14 @@ export class Accounts implements AccountHooks {
       }
     });
   }
-
-  #hasIds(): boolean {
-    return compareVersions(this.#options.replica.state.clusterVersion() ?? "0", "3.9.0") >= 0;
-  }
 }
 
-/** Returns the same document if the name is known to be unused. */
-export function withNewAccount(document: TrustDocument, user: string, hasIds: boolean): TrustDocument {
+/** Returns the same document if the name is known to be unused. Members of an earlier release keep the id, and ignore it. */
+export function withNewAccount(document: TrustDocument, user: string): TrustDocument {
   const { accounts = [], listsAllDeleted } = document;
   const others = accounts.filter((account) => account.user !== user);
   const isUsed = others.length < accounts.length || document.certificates.some((record) => record.user === user);
-  if (!isUsed && (listsAllDeleted === true || !hasIds)) return document;
+  if (!isUsed && listsAllDeleted === true) return document;
   const certificates = document.certificates.map((one) => (one.user === user ? { ...one, revoked: true } : one));
-  const id = randomBytes(8).toString("hex");
-  // During a downgrade, a name that is listed as deleted must still get an id.
-  const getsId = hasIds || others.length < accounts.length;
-  return { ...document, certificates, ...(getsId ? { accounts: [...others, { user, id }] } : {}) };
+  return { ...document, certificates, accounts: [...others, { user, id: randomBytes(8).toString("hex") }] };
 }

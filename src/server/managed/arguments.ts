@@ -112,7 +112,5 @@ export function commandHelp(command: Command): string {
   const [usage, description] = introductions[command];
   const others = 'The flags in "litecd --help" apply too, except those for bootstrapping and certificates.';
   const entries = formatFlags({ ...ownFlags[command], ...changedFlags }) + helpEntry;
-  return [`Usage: ${usage}\n`, formatParagraph(description, 0), `Flags:\n${entries}`, formatParagraph(others, 0)].join(
-    "\n",
-  );
+  return `Usage: ${usage}\n\n${formatParagraph(description, 0)}\nFlags:\n${entries}\n${formatParagraph(others, 0)}`;
 }

@@ -181,19 +181,16 @@ async function planMember(
   return undefined;
 }
 
-/** The tokens, certificates, revocations and account ids in a snapshot carry over if their CAs do. */
+/**
+ * The certificates, revocations and account ids in a snapshot carry over if their CAs do. Its join tokens do not, because each gives root
+ * access, and may have been revoked since.
+ */
 async function storeTrust(replica: Replica, created: TrustDocument, wait: WaitOptions): Promise<void> {
   let restored = created.listsAllDeleted === true ? undefined : new TrustStore(replica).local();
   if (restored !== undefined && replica.state.auth().user("root") === undefined)
-    restored = withNewAccount(restored, "root", true);
-  const { tokens = [], certificates = [] } =
-    restored === undefined ? {} : withAuthorities(restored, created.authorities);
-  const document = {
-    ...created,
-    accounts: restored?.accounts,
-    tokens: [...tokens, ...created.tokens],
-    certificates: [...certificates, ...created.certificates],
-  };
+    restored = withNewAccount(restored, "root");
+  const earlier = restored === undefined ? [] : withAuthorities(restored, created.authorities).certificates;
+  const document = { ...created, accounts: restored?.accounts, certificates: [...earlier, ...created.certificates] };
   const value = { expectedVersion: BigInt(replica.state.trustVersion()), document: JSON.stringify(document) };
   await replica.proposeAsLeader({ $case: "trustSet", value }, wait);
 }

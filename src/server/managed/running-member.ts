@@ -72,12 +72,8 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
   let swept: { document?: TrustDocument | undefined; generation?: number; atMs: number } = { atMs: 0 };
   const sweep = (): void => {
     const now = { document: store.local(), generation: certificates.ca.generation, atMs: clock.monotonicMs() };
-    if (
-      now.document === swept.document &&
-      now.generation === swept.generation &&
-      now.atMs - swept.atMs < sweepIntervalMs
-    )
-      return;
+    const isSame = now.document === swept.document && now.generation === swept.generation;
+    if (isSame && now.atMs - swept.atMs < sweepIntervalMs) return;
     swept = now;
     ports.closeRejected(clock.wallMs());
   };

@@ -16,7 +16,7 @@ export interface TrustDocument {
   readonly certificates: readonly CertificateRecord[];
   /** Since member version 3.9; see accounts.ts. */
   readonly accounts?: readonly Account[] | undefined;
-  /** Whether `accounts` has every user that was deleted under these CAs. Not so after an upgrade, or a restore with the same CAs. */
+  /** Whether `accounts` has every user that was deleted under these CAs. Not so after an upgrade, a downgrade, or a restore with the same CAs. */
   readonly listsAllDeleted?: boolean | undefined;
 }
 

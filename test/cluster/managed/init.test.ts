@@ -88,7 +88,7 @@ describe("litecd init", () => {
 });
 
 describe("litecd init --snapshot", () => {
-  it("restores tokens, certificates and revocations if it is given the CA keys, which no snapshot contains", async () => {
+  it("restores certificates and revocations, but no tokens, if it is given the CA keys, which no snapshot contains", async () => {
     await using cluster = await ManagedCluster.start(1);
     const [first, second] = [cluster.member(0), await cluster.allocate()];
     const { admin } = cluster;
@@ -107,7 +107,8 @@ describe("litecd init --snapshot", () => {
 
     await first.wipe();
     await cluster.init(first, [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`, "--bump-revision=1000"]);
-    await writeFile(cluster.tokenFile, token);
+    const { tokens: valid } = await cluster.connect().raw.trust.trustStatus({});
+    expect(valid.map(({ id }) => token.includes(`.${id}.`))).toEqual([false]);
     await cluster.join(second).logged();
     const restored = cluster.connect(admin, [second]);
     expect((await restored.get("a"))?.value).toBe("1");
