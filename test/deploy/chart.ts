@@ -1,7 +1,9 @@
-/** Renders the Helm chart. */
+/** Renders the Helm chart, and reads the commands of its guides. */
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import type { IStatefulSet } from "kubernetes-models/apps/v1";
+import { expect } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { isInPath } from "../support/programs.js";
 
@@ -28,4 +30,13 @@ export function render(values: object = {}, release = "store", directory = chart
 
 export function findStatefulSet(objects: readonly Rendered[]): NonNullable<IStatefulSet["spec"]> {
   return objects.find(({ kind }) => kind === "StatefulSet")?.spec as NonNullable<IStatefulSet["spec"]>;
+}
+
+/** Returns the code blocks of a guide's section. */
+export function blocks(guide: string, heading: string, language: string): string[] {
+  const text = readFileSync(new URL(`../../docs/guides/${guide}.md`, import.meta.url), "utf8");
+  const section = text.split(/^#+ /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
+  const found = [...section.matchAll(new RegExp(`^( *)\`\`\`${language}\n(.*?)^ *\`\`\``, "gms"))];
+  expect(found, heading).not.toEqual([]);
+  return found.map(([, indent, code = ""]) => code.replaceAll(new RegExp(`^${indent}`, "gm"), ""));
 }

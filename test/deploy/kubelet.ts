@@ -88,8 +88,9 @@ export class Kubelet implements AsyncDisposable {
       if (known !== undefined) await this.#stop(known);
       return void (await this.#api("DELETE", pathOf(pod), { gracePeriodSeconds: 0, preconditions: { uid } }));
     }
+    // Each pod gets a node of its own.
     if (pod.spec?.nodeName === undefined)
-      return void (await this.#api("POST", `${pathOf(pod)}/binding`, { metadata: { name }, target: { name: "node" } }));
+      return void (await this.#api("POST", `${pathOf(pod)}/binding`, { metadata: { name }, target: { name } }));
     const volumes = this.#syncVolumes(pod, objects);
     if (volumes === undefined) return;
     const running = known ?? (await this.#start(pod, volumes, objects));

@@ -8,7 +8,7 @@ import { firstBackupCommit, hasReleasedCommits } from "../cluster/released-versi
 import { hasNamespaces } from "../support/network/namespaces.js";
 import { isInPath } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { chart, hasHelm } from "./chart.js";
+import { blocks, chart, hasHelm } from "./chart.js";
 import { parseVoters, succeeded } from "./containers.js";
 import { Kubernetes, slowly } from "./kubernetes.js";
 
@@ -18,15 +18,6 @@ let namespaces = 0;
 const run = (script: string): Promise<string> => cluster.run(script);
 const install = "helm install db deploy/helm/litecd --set image.repository=litecd";
 const upgrade = "helm upgrade db deploy/helm/litecd --reuse-values";
-
-/** Returns the code blocks of a guide's section. */
-function blocks(guide: string, heading: string, language: string): string[] {
-  const text = readFileSync(new URL(`../../docs/guides/${guide}.md`, import.meta.url), "utf8");
-  const section = text.split(/^#+ /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
-  const found = [...section.matchAll(new RegExp(`^( *)\`\`\`${language}\n(.*?)^ *\`\`\``, "gms"))];
-  expect(found, heading).not.toEqual([]);
-  return found.map(([, indent, code = ""]) => code.replaceAll(new RegExp(`^${indent}`, "gm"), ""));
-}
 
 /** Runs the commands of a section. There is no real kubelet, so `kubectl exec` goes directly to the container. */
 async function follow(guide: string, heading: string, count = Infinity): Promise<void> {

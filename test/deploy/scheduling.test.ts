@@ -1,10 +1,15 @@
-/** Where the real kube-scheduler places the chart's pods. The nodes are only API objects, so no container starts. */
+/**
+ * Where the real kube-scheduler places the chart's pods, and which upgrades the chart refuses. The nodes are only API objects, so no
+ * container starts.
+ */
+import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, describe, expect, it } from "vitest";
+import { hasReleasedCommits, previousCommit } from "../cluster/released-version.js";
 import { hasNamespaces } from "../support/network/namespaces.js";
 import { isInPath } from "../support/programs.js";
-import { hasHelm } from "./chart.js";
+import { blocks, hasHelm } from "./chart.js";
 import { Kubernetes, slowly } from "./kubernetes.js";
 
 let cluster: Kubernetes;
@@ -40,8 +45,25 @@ async function placement(values: string): Promise<{ placed: string; rejected: nu
   return { placed: counts.toSorted((a, b) => b - a).join(" "), rejected };
 }
 
-const install = (values: string): Promise<string> =>
-  cluster.run(`helm install db deploy/helm/litecd --set image.repository=litecd,storage.className=- --set ${values}`);
+const install = (values: string, chart = "deploy/helm/litecd"): Promise<string> =>
+  cluster.run(`helm install db ${chart} --set image.repository=litecd,storage.className=- --set ${values}`);
+
+/** The user has no permissions outside the namespace. */
+const upgrade = (values: string): Promise<string> =>
+  cluster.run(`helm upgrade db deploy/helm/litecd --kube-as-user ada --reset-then-reuse-values --set ${values}`);
+
+/** Reports the pods' status as a kubelet would. "+-+" means that db-1 is not ready. */
+async function setReady(states: string): Promise<void> {
+  const scheduled = `kubectl get pods --field-selector spec.nodeName!= --output name | wc --lines`;
+  await expect.poll(() => cluster.run(scheduled), slowly).toBe(`${states.length}`);
+  for (const [ordinal, state] of states.split("").entries()) {
+    const status = { phase: "Running", conditions: [{ type: "Ready", status: state === "+" ? "True" : "False" }] };
+    await cluster.run(`kubectl patch pod db-${ordinal} --subresource status --patch '${JSON.stringify({ status })}'`);
+  }
+}
+
+const terminating = (): Promise<string> =>
+  cluster.run("kubectl get pods --output 'jsonpath={.items[?(@.metadata.deletionTimestamp)].metadata.name}'");
 
 describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-scheduler"))(
   "the scheduler",
@@ -62,6 +84,7 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-scheduler"))(
           spec,
         })),
       ]);
+      await cluster.run("kubectl create rolebinding ada --clusterrole cluster-admin --user ada");
       return () => cluster[Symbol.asyncDispose]();
     }, 900_000);
 
@@ -90,6 +113,64 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-scheduler"))(
       await expect.poll(() => placement(""), slowly).toEqual({ placed: "1 1", rejected: 1 });
       await addNodes("a3");
       await expect.poll(() => placement(""), slowly).toEqual({ placed: "1 1 1", rejected: 0 });
+    });
+
+    it.skipIf(!hasReleasedCommits)("refuses to require the spread of members that share a node", async () => {
+      const input = execFileSync("git", ["archive", `${previousCommit}:deploy/helm`]);
+      execFileSync("tar", ["--extract", "--directory", cluster.cwd], { input });
+      await addNodes("a1 a2");
+      // That chart cannot request a claim without a class, so it reuses the claims of this one.
+      await install("spread=preferred");
+      await setReady("+++");
+      await cluster.run("helm uninstall db; kubectl delete pods --all --force");
+      await install("storage.className=", "./litecd");
+      await setReady("+++");
+      await expect(upgrade("replicas=3")).rejects.toThrow("--set spread=preferred");
+      expect(await cluster.run("kubectl get statefulset db --output 'jsonpath={.metadata.generation}'")).toBe("1");
+      await upgrade("spread=preferred");
+      await expect(upgrade("spread=required")).rejects.toThrow("members share a node");
+    });
+
+    it.each([
+      ["-++", "stop db-2 while db-0 is not ready"],
+      ["+-+", "stop db-2 while db-1 is not ready"],
+      ["-+-++", "stop db-4 while db-0 or db-2 is not ready"],
+      ["++-", ""],
+      ["---", ""],
+      ["-++++", ""],
+      ["++", ""],
+    ])("with the ready pods %s, refuses a rolling update only if it loses the quorum", async (states, refusal) => {
+      await addNodes("a1 a2 a3");
+      await install(`replicas=${states.length}`);
+      await setReady(states);
+      await upgrade("users.shop.root=true");
+      const outcome = await upgrade("image.tag=next").then(() => "", String);
+      expect(/stop db-.* is not ready/.exec(outcome)?.[0] ?? outcome).toBe(refusal);
+    });
+
+    it("repairs an unready pod with the guide's commands before it stops another one", async () => {
+      await addNodes("a1 a2 a3");
+      await install("replicas=3");
+      await setReady("-++");
+      const [suspend, change, replace, ...resume] = blocks("kubernetes", "Change the pods' settings", "sh")
+        .join("")
+        .split("\n");
+      await cluster.run(
+        `${suspend}; ${change}; kubectl wait statefulset/db --for 'jsonpath={.status.observedGeneration}=3'`,
+      );
+      await cluster.run(`${replace} --force`);
+      await setReady("+++");
+      expect(await cluster.run("kubectl get pod db-0 --output yaml")).toContain("memory: 4Gi");
+      expect(await terminating()).toBe("");
+      await cluster.run(resume.join("\n"));
+      await expect.poll(terminating, slowly).toBe("db-2");
+    });
+
+    it("removes a user that is set to null with the flag that the guide uses", async () => {
+      await install("users.shop.root=true");
+      const [command = ""] = blocks("kubernetes", "Declare users", "sh");
+      await cluster.run(command.replace("--values users.yaml", "--set users.shop=null"));
+      expect(await cluster.run("kubectl get configmap db-members --output yaml")).not.toContain("shop");
     });
   },
 );

@@ -110,18 +110,6 @@ limits: { memory: 1Gi }
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,50}[a-z0-9])?$" .Release.Name) }}
 {{- fail "the release name is used in DNS names: start it with a letter, and use at most 52 letters, digits and hyphens" }}
 {{- end }}
-{{- /* The pod of a removed member is not ready. Without access to the cluster, as in "helm template", "lookup" finds nothing. */}}
-{{- if .Values.replicas }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "spec" "replicas" 0 }}
-{{- range $ordinal := untilStep (int .Values.replicas) (int $installed) 1 }}
-{{- $pod := printf "%s-%d" $.Release.Name $ordinal }}
-{{- range lookup "v1" "Pod" $.Release.Namespace $pod | dig "status" "conditions" list }}
-{{- if and (eq .type "Ready") (eq .status "True") }}
-{{- fail (printf "%s is still a member, and would count toward the quorum without its pod: run \"litectl member remove %s\" before you lower replicas" $pod $pod) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- $service := include "litecd.service" . }}
 {{- if or (gt (len $service) 63) (eq $service (printf "%s-members" .Release.Name)) }}
 {{- fail (printf "the client Service cannot be named %s: set fullnameOverride to another name of at most 63 characters" $service) }}
