@@ -51,7 +51,10 @@ export class Secrets {
       throw new Error(
         `Secret ${name} has other contents, so it is not overwritten: delete it, or choose another name in the values`,
       );
-    const known = [stored?.data, this.#prepared.get(name)];
+    // The password goes with a revoked certificate, or a deleted user's password would open a later user of that name.
+    const known = [stored?.data, this.#prepared.get(name)].filter(
+      (data) => !findRecord(data?.["tls.crt"] ?? "", trust)?.revoked,
+    );
     const login = release.hasPasswords && user !== "root" ? await this.#syncPassword(pass, user, known) : {};
     const endpoints = release.hosts.map((host) => `https://${host}:2379`);
     const bundles = known.map(({ "tls.crt": cert = "", "tls.key": key = "" } = {}) =>
@@ -99,7 +102,7 @@ function readInitFile({ dataDir }: Pass, name: string): string {
 }
 
 /** Returns the credentials in a bundle if they are the user's, and need no renewal. */
-function parseCurrent(text: string, user: string, { certificates }: TrustStatusResponse): Credentials | undefined {
+function parseCurrent(text: string, user: string, trust: TrustStatusResponse): Credentials | undefined {
   let bundle: Credentials;
   try {
     bundle = parseBundle(Buffer.from(text));
@@ -107,10 +110,19 @@ function parseCurrent(text: string, user: string, { certificates }: TrustStatusR
     return undefined; // the certificate or its key is missing or damaged
   }
   const certificate = new X509Certificate(bundle.cert);
-  const record = certificates.find(({ serial }) => serial === normalizeSerial(certificate.serialNumber));
+  const record = findRecord(bundle.cert, trust);
   const { issuedMs, untilMs } = getLifetime(certificate);
   const isFresh = Date.parse(certificate.validFrom) <= Date.now() && Date.now() < (issuedMs + untilMs) / 2;
   return isFresh && record?.user === user && !record.revoked && !record.previousCa ? bundle : undefined;
+}
+
+function findRecord(pem: string, trust: TrustStatusResponse): TrustStatusResponse["certificates"][number] | undefined {
+  try {
+    const wanted = normalizeSerial(new X509Certificate(pem).serialNumber);
+    return trust.certificates.find(({ serial }) => serial === wanted);
+  } catch {
+    return undefined; // the certificate is missing or damaged
+  }
 }
 
 function issue({ api, client, release }: LeaderPass, user: string, secretName: string): Promise<Credentials> {

@@ -170,6 +170,16 @@ describe("the agent's maintenance", { timeout: 120_000 }, () => {
     expect(api.data("Secret/shop")["password"]).toBe("chosen");
     await put("chosen");
     await expect(put(generated)).rejects.toThrow("authentication failed");
+
+    // A later user of the same name gets another password, whether or not the Secret was deleted.
+    for (const deletesSecret of [false, true]) {
+      const earlier = api.data("Secret/shop")["password"];
+      await run({ hasPasswords: true });
+      if (deletesSecret) api.objects.delete("Secret/shop");
+      await run(values);
+      await expect(put(earlier)).rejects.toThrow("authentication failed");
+      await put(api.data("Secret/shop")["password"]);
+    }
   });
 
   it("writes Secrets only next to the leader of the recorded cluster", async () => {
