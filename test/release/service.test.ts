@@ -75,6 +75,20 @@ systemctl stop litecd
 echo "stopped while waiting: $(systemctl is-active litecd)"
 `;
 
+/** systemd would delete what the service has written to these directories. */
+const temporaryScript = `
+dpkg --install /srv/*.deb >/dev/null
+for directory in /tmp /var/tmp /dev/shm; do
+  echo "ETCD_BACKUP_URL=file://$directory/backup" >/etc/default/litecd
+  systemctl restart litecd
+  for _ in {1..100}; do
+    litectl backup status >/srv/log 2>&1 && { echo "$directory: healthy"; break; }
+    grep -qi 'read-only' /srv/log && { echo "$directory: read-only"; break; }
+    sleep 0.2
+  done
+done
+`;
+
 const hasLintian = isInPath("lintian");
 
 describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { timeout: 300_000 }, () => {
@@ -121,6 +135,11 @@ describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { tim
       "stopped while waiting: inactive",
       "",
     ]);
+  });
+
+  it.skipIf(reason !== undefined)("reports a backup in a temporary directory as failed", () => {
+    const refused = ["/tmp", "/var/tmp", "/dev/shm"].map((directory) => `${directory}: read-only`);
+    expect(runInContainer(temporaryScript)).toEqual([...refused, ""]);
   });
 
   it.skipIf(reason !== undefined)(title, () => {
