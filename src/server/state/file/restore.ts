@@ -1,9 +1,10 @@
 /** Turns the state file of a litecd snapshot into that of a new cluster. */
+
+import { bumpFor } from "../../../base/revisions/revision-bump.js";
 import { crc32 } from "../../sqlite/checksum.js";
 import { removeTimeline } from "../backup-metadata.js";
 import { hashAll, hashMetadata } from "../checks/hash.js";
 import { compact } from "../kv/compaction-step.js";
-import { bumpFor } from "../revision-bump.js";
 import { openGap } from "../time/history-gaps.js";
 import type { Member } from "../types.js";
 import { StateStore } from "./state-file-connection.js";
