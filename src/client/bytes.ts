@@ -11,24 +11,37 @@ export type Bytes = Uint8Array;
 export type Key = string | Bytes;
 
 const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
  * Converts a key to bytes. A string is encoded as UTF-8, and an ArrayBuffer or a view of one is used as is. Throws a TypeError for any
  * other type.
  */
 export function keyBytes(key: Key): Bytes {
-  if (typeof key === "string") return encoder.encode(key);
+  if (typeof key === "string") return textBytes("key", key);
   return key instanceof Uint8Array ? key : (foreignBytes(key) ?? throwInvalidType("key", key));
 }
 
 /** Like `keyBytes`, for a value. Also accepts a number, bigint or boolean, which is stored as text. */
 export function valueBytes(value: unknown): Bytes {
-  if (typeof value === "string") return encoder.encode(value);
+  if (typeof value === "string") return textBytes("value", value);
   if (value instanceof Uint8Array) return value;
   if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") {
     return encoder.encode(String(value));
   }
   return foreignBytes(value) ?? throwInvalidType("value", value);
+}
+
+function textBytes(what: "key" | "value", text: string): Bytes {
+  if (text.isWellFormed()) return encoder.encode(text);
+  throw new TypeError(
+    `the ${what} has half of a surrogate pair, which UTF-8 cannot represent: do not cut text inside a character`,
+  );
+}
+
+/** Returns a key as text, in which invalid UTF-8 becomes U+FFFD. */
+export function keyToString(key: Key): string {
+  return typeof key === "string" ? key : decoder.decode(keyBytes(key));
 }
 
 /** Whether `given` is an ArrayBuffer, a SharedArrayBuffer or a view of one. */

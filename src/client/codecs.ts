@@ -1,10 +1,10 @@
 /** Codecs, which convert values to and from bytes. */
-import { types } from "node:util";
 import { optionNames } from "../base/option-names.js";
 import { formatIssue } from "../base/schema-issues.js";
 import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
 import type { Validate } from "./json/json-reads.js";
+import { longNumber, parseJson, stringifyJson } from "./json/json-text.js";
 import { JsonTransaction } from "./json/json-transaction.js";
 
 /**
@@ -37,23 +37,27 @@ export interface Rewrite<T> {
   delete(key: string): void;
   /** Records a write by a codec that has no rewrite. */
   outdate(key: string): void;
-  /** Returns undefined if the codec's `encode` applies. */
-  write(key: string, value: T): Bytes | undefined;
-  /** Call it before the commit of several keys. Throws if the writes could together lose data. */
+  write(key: string, value: T): Bytes;
+  /** Call it before the commit. Throws if the writes could together lose data. */
   finish(): void;
 }
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-const strictDecoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
 
 /**
- * The codec for UTF-8 text. Invalid UTF-8 decodes to U+FFFD, so use `bytes` for binary values. Encoding accepts strings and bytes, writes
- * numbers, bigints and booleans as text, and throws a TypeError for anything else.
+ * The codec for UTF-8 text. Decoding throws for invalid UTF-8, so use `bytes` for binary values. Encoding accepts well-formed strings and
+ * bytes, writes numbers, bigints and booleans as text, and throws a TypeError for anything else.
  */
 export const utf8: Codec<string> = {
   encode: valueBytes,
-  decode: (value) => decoder.decode(value),
+  decode(value) {
+    try {
+      return decoder.decode(value);
+    } catch {
+      throw codecError("the value is not UTF-8 text: read it through as(bytes)");
+    }
+  },
   borrows: true,
 };
 
@@ -115,9 +119,6 @@ export interface JsonOptions {
   readonly validateWrites?: boolean | undefined;
 }
 
-/** Matches JSON that may have a number that JavaScript would round. */
-const inexactNumber = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+e)|^\s*-?[\d.]{16}/i;
-
 const transactions = new WeakMap<object, JsonTransaction>();
 /** One function for each schema, by which a transaction recognizes it. */
 const validators = new WeakMap<object, Validate>();
@@ -130,8 +131,9 @@ export function json<T, Input = never>(schema: StandardSchema<T, Input>, options
 export function json<T>(schema: StandardSchema<T>, options: JsonOptions): Codec<T>;
 /**
  * Returns a codec for JSON text. If `schema` is given, decoded values are validated and replaced by the schema's output. The schema must be
- * synchronous. Encoding throws a TypeError for a value that JSON cannot represent. Decoding throws a TypeError for invalid JSON or a value
- * that fails validation. A write accepts the schema's input type too, and stores the value as given.
+ * synchronous. An integer beyond ±(2^53 - 1) is a bigint. Encoding throws a TypeError for a part that JSON cannot represent, such as a Set
+ * or NaN. Decoding throws a TypeError for invalid JSON or a value that fails validation. A write accepts the schema's input type too, and
+ * stores the value as given.
  */
 export function json<T = unknown, Input = never>(schema?: StandardSchema<T, Input>): Codec<T, Input>;
 /** Like the other overload, for a schema whose output type is given explicitly. */
@@ -140,11 +142,8 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
   const writeSchema = validatesWrites(options) ? (schema ?? refuseMissingSchema()) : undefined;
   const validate = (parsed: unknown): T => (schema === undefined ? (parsed as T) : validated(schema, parsed));
   const stringify = (value: T): string => {
-    // `JSON.stringify` would silently encode a Promise as `{}`.
-    if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
-    const text: string | undefined = JSON.stringify(value);
-    if (text === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
-    if (writeSchema !== undefined) validated(writeSchema, JSON.parse(text));
+    const text = stringifyJson(value);
+    if (writeSchema !== undefined) validated(writeSchema, parseJson(text));
     return text;
   };
   const plain: Codec<T> = {
@@ -165,16 +164,13 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
       return {
         read(key, stored, decoded) {
           const text = stored && decoder.decode(stored);
-          if (schema !== undefined || inexactNumber.test(text ?? "") || rewrites.hasRead(key, validator))
+          if (schema !== undefined || longNumber.test(text ?? "") || rewrites.hasRead(key))
             rewrites.read(key, validator, text, decoded);
         },
         delete: (key) => rewrites.delete(key),
         outdate: (key) => rewrites.outdate(key),
         finish: () => rewrites.finish(),
-        write(key, value) {
-          if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value)) return undefined;
-          return encoder.encode(rewrites.write(key, validator, value, stringify));
-        },
+        write: (key, value) => encoder.encode(rewrites.write(key, validator, value, stringify)),
       };
     },
   };
@@ -199,9 +195,11 @@ function refuseMissingSchema(): never {
 /** Parses JSON. Replaces any error from `JSON.parse`, because its message quotes the input and could leak a secret. */
 function parse(value: Bytes): unknown {
   try {
-    return JSON.parse(strictDecoder.decode(value));
-  } catch {
-    throw codecError(`the value is not valid JSON (${value.length} bytes)`);
+    return parseJson(decoder.decode(value));
+  } catch (error) {
+    throw codecError(
+      error instanceof RangeError ? error.message : `the value is not valid JSON (${value.length} bytes)`,
+    );
   }
 }
 

@@ -258,7 +258,7 @@ export function codecError(why: string): TypeError {
 
 /**
  * A codec could not decode a value. The message identifies the key but never includes the value. `cause` is the codec's own error, which
- * may quote the value. The message includes the text of `cause` only for the built-in `json` codec and for
+ * may quote the value. The message includes the text of `cause` only for the built-in codecs and for
  * `increment`.
  */
 export class DecodeError extends EtcdError {

@@ -113,7 +113,9 @@ describe("a value", () => {
     const documents = client.as(json());
     await documents.put("a", { a: [1] });
     expect((await documents.get("a"))?.value).toEqual({ a: [1] });
-    await expect(documents.put("a", unawaited())).rejects.toThrow("cannot encode a Promise as JSON: await it first");
+    await expect(documents.put("a", unawaited())).rejects.toThrow(
+      "cannot encode an instance of Promise as JSON: await it first",
+    );
     expect((await documents.get("a"))?.value).toEqual({ a: [1] });
   });
 });

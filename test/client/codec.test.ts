@@ -54,7 +54,7 @@ describe("validateWrites", () => {
   });
 
   it("checks what a reader will see, and stores the value without the schema's defaults", () => {
-    expect(() => codec.encode({ port: Number.NaN })).toThrow("not null");
+    expect(() => codec.encode({ port: { toJSON: () => null } as never })).toThrow("not null");
     expect(utf8.decode(codec.encode({ port: 1 }))).toBe('{"port":1}');
   });
 
@@ -78,8 +78,8 @@ describe("the utf8, bytes and json codecs", () => {
   });
 
   it("throw for a value that JSON cannot represent", () => {
-    expect(() => json().encode(undefined)).toThrow(new TypeError("cannot encode a value of type undefined as JSON"));
-    expect(() => json().encode(1n)).toThrow(TypeError);
+    expect(() => json().encode(undefined)).toThrow("cannot encode undefined as JSON");
+    expect(() => json().encode(Symbol("a"))).toThrow(TypeError);
   });
 
   it("do not include an invalid JSON value in the error", () => {

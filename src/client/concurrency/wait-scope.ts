@@ -176,7 +176,7 @@ export function textView(client: Kv<unknown>): Kv {
 }
 
 export function keyToString(key: Key): string {
-  return typeof key === "string" ? key : utf8.decode(keyBytes(key));
+  return typeof key === "string" ? key : Buffer.from(keyBytes(key)).toString();
 }
 
 /** Returns a string for use as a map key. Two keys have the same string only if their bytes are equal. */

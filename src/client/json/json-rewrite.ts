@@ -1,423 +1,181 @@
 /**
  * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
- * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
+ * lacks hidden fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
  */
-import { findKeyField, findReplaced, findStrayCopies, idFields, isAnotherObject, keyFields } from "./json-copies.js";
-import type { JsonReads, Read, Validate } from "./json-reads.js";
-import { identifyingFields, joinParts, pairItems, type Tree, toTree, typeTag } from "./json-tree.js";
+import type { JsonReads, Original, Path, Read, Validate } from "./json-reads.js";
+import { parseJson, stringifyJson } from "./json-text.js";
+import { idOf, isSpellingOf, joinParts, type Tree, toTree } from "./json-tree.js";
 
-type Path = readonly string[];
-
-/** A part that does not read back as the caller gave it. */
-interface Difference {
+/** A place in the new value. */
+interface Place {
   readonly path: Path;
+  /** The part that was there. Whatever is equal to it reuses its stored text, but only a proof passes on hidden fields. */
   readonly old: Tree | undefined;
-  readonly given: Tree | undefined;
-  readonly read: Tree | undefined;
+  /** Whether the place has only an index, which says nothing about the identity of an object. */
+  readonly isIndex: boolean;
+  /** What proves that an object in this place is `old`. Equal content counts only inside an object that is proven itself. */
+  readonly proof: "id or content" | "id" | "none";
 }
 
-const twoYearsMs = 2 * 365 * 86_400_000;
+/** An object of the new value. */
+export interface Written {
+  readonly given: Tree;
+  /** The object that it provably is, if any. */
+  readonly original: Original | undefined;
+  /** The object whose place it takes under a field name, or as the whole value. */
+  readonly replaces: Tree | undefined;
+}
 
 export class JsonRewrite {
-  private readonly validate: Validate | undefined;
-  private readonly source: Read;
-  private readonly text: string;
-  private readonly old: Tree | undefined;
+  readonly written: Written[] = [];
   private readonly reads: JsonReads;
-  /** The old object behind each copy that has moved. */
-  private readonly moved = new Map<unknown, Tree>();
-  /** The old part from which each new part was made. */
-  readonly origins = new Map<Tree, Tree | undefined>();
-  /** New fields that the output lacks. */
-  private readonly omitted: Difference[] = [];
-  /** Unchanged fields without a stored form that would read differently, such as the defaults of another variant of a union. */
-  private readonly shiftedDefaults: Path[] = [];
-  /** Hidden fields that would appear in the output, such as those of another variant of a union. The caller's value lacks them. */
-  private readonly revealed = new Set<Tree>();
-  private readonly probes = new Map<string, boolean>();
-  /** Whether unchanged parts are written too. That suits a schema that converts an old layout, and accepts its own output. */
-  private isMigration = false;
+  private readonly key: string;
+  private readonly validate: Validate | undefined;
+  /** The latest read of the key. */
+  private readonly base: Read | undefined;
+  /** The parts that equal their old ones. The value is true for a field without a stored form, such as a default. */
+  private readonly unchanged = new Map<Tree, boolean>();
+  /** The fields that the caller has removed, but that a hidden field may bring back under that name. */
+  private readonly removed = new Map<Tree, readonly string[]>();
 
-  constructor(validate: Validate | undefined, reads: JsonReads, source: Read) {
-    this.validate = validate;
+  constructor(reads: JsonReads, key: string, validate: Validate | undefined, base: Read | undefined) {
     this.reads = reads;
-    this.source = source;
-    this.text = source.text;
-    this.old = source.old;
+    this.key = key;
+    this.validate = validate;
+    this.base = base;
   }
 
-  linkAll(stored: Tree): void {
-    if (this.old !== undefined) this.link(this.old, stored, this.probe(this.text, []), []);
-  }
-
-  /** Call it only once. */
-  write(given: Tree): string {
-    const attempt = (): string => {
-      const known = this.revealed.size;
-      const result = this.check(this.mergeAll(given), given);
-      return this.revealed.size === known ? result : this.check(this.mergeAll(given), given);
-    };
-    try {
-      return attempt();
-    } catch (error) {
-      // If two decodings differ, probes cannot show which fields a migration may drop.
-      if (this.probe(this.text, [])?.content !== this.old?.content) throw error;
-      this.isMigration = true;
-      try {
-        this.check(given.content, given);
-        return attempt();
-      } catch {
-        throw error;
-      }
-    }
-  }
-
-  /** Finds the stored form of an old part. `again` is that part in a second decoding. */
-  private link(old: Tree, stored: Tree | undefined, again: Tree | undefined, path: Path): void {
-    if (stored === undefined) {
-      const varies = old.content !== again?.content || hasCurrentTime(old);
-      if (varies && this.isInput(this.text, this.old, path)) this.reads.generated.add(old);
-      return;
-    }
-    this.reads.add(this.source, old, stored, path.at(-1));
-    if (old.kind !== stored.kind) return;
-    const moved = findMovedItems(old, stored, () => this.isSorted(old, stored, path));
-    for (const [key, part] of old.parts) {
-      if (moved?.has(part) === false) continue;
-      this.link(part, moved ? moved.get(part) : stored.parts.get(key), again?.parts.get(key), [...path, key]);
-      if (this.reads.generated.has(part)) this.reads.generated.add(old);
-    }
-  }
-
-  /** Whether the schema sorts an array of objects, so that an index does not lead to the stored item. */
-  private isSorted(old: Tree, stored: Tree, path: Path): boolean {
-    const items = [...stored.parts].map(([key, { text = "" }]) => [key, text] as const);
-    const hasSameOutput = (): boolean =>
-      partAt(this.probe(this.text, [[stored.path ?? [], joinParts("array", items.toReversed())]]), path)?.content ===
-      old.content;
-    const isSymmetric = old.parts.get("0")?.content === old.parts.get(String(old.parts.size - 1))?.content;
-    return (
-      old.parts.get("0")?.kind === "object" && !isSymmetric && this.cached("sorted", this.old, path, hasSameOutput)
-    );
-  }
-
-  /** Whether an absent object reads like an empty one, so that a change to it need not store its other defaults. */
-  private isEmptySection(old: Tree, path: Path): boolean {
-    const edits = path.flatMap((_, at) => {
-      const part = path.slice(0, at + 1);
-      return this.reads.stored.has(partAt(this.old, part)) ? [] : [[part, "{}"] as const];
-    });
-    return this.cached(
-      "empty",
-      this.old,
-      path,
-      () => partAt(this.probe(this.text, edits), path)?.content === old.content,
-    );
-  }
-
-  private findOriginal(value: unknown): Tree | undefined {
-    return this.moved.get(value) ?? this.reads.findObject(value, this.source.validate);
-  }
-
-  private isUnchanged(given: Tree, old: Tree | undefined): boolean {
-    if (this.isMigration || given.content !== old?.content || this.reads.generated.has(old)) return false;
-    // Objects that look equal can differ in their hidden fields.
-    const isInPlace = (this.findOriginal(given.value) ?? old) === old || given.value === old.value;
-    return isInPlace && [...given.parts].every(([key, part]) => this.isUnchanged(part, old.parts.get(key)));
-  }
-
-  /** Merges twice if copies have moved. Throws if hidden fields could end up in another object than their own, or be lost. */
-  private mergeAll(given: Tree, isRepeat = false): string {
-    this.origins.clear();
-    const text = this.merge(given, this.old, []) ?? "";
-    const isKnown = (value: unknown): boolean => this.findOriginal(value) !== undefined;
-    const { reads, origins, old: root } = this;
-    const pairing = { roots: root ? [root] : [], origins, isKnown, identify: reads.identify };
-    const strays = findStrayCopies(pairing, "changed");
-    const claims = new Map<Tree, Tree | undefined>();
-    for (const { copy, originals } of isRepeat ? [] : strays.filter(({ isMove }) => isMove))
-      for (const original of originals) claims.set(original, claims.has(original) ? undefined : copy);
-    for (const [original, copy] of claims) if (copy !== undefined) this.moved.set(copy.value, original);
-    if (claims.size > 0) return this.mergeAll(given, true);
-    refuseHiddenData(reads, [
-      ...strays.flatMap(({ copy, originals }) => [...originals, origins.get(copy)]),
-      ...findReplaced(pairing, reads.copies),
-      // An object that was read elsewhere through another schema is no edit of the one that it replaces.
-      ...[...origins].map(([{ value }, old]) => {
-        const other = reads.objects.get(value);
-        return other && value !== old?.value && reads.stored.get(other) !== reads.stored.get(old) ? old : undefined;
-      }),
-    ]);
-    return text;
-  }
-
-  /** Returns the JSON of a new part, or undefined if JSON omits it. */
-  private merge(given: Tree, replaced: Tree | undefined, path: Path): string | undefined {
-    const old = given.value === replaced?.value ? replaced : (this.findOriginal(given.value) ?? replaced);
-    this.origins.set(given, old);
-    const stored = this.reads.stored.get(old);
-    if (stored !== undefined && this.isUnchanged(given, old)) return stored.text;
-    if (given.kind === "leaf") return given.content === stored?.content ? stored.text : JSON.stringify(given.value);
-    const isSection = stored === undefined && old?.kind === "object" && this.isEmptySection(old, path);
-    const base = old?.kind === given.kind && (isSection || stored?.kind === given.kind) ? old : undefined;
-    if (base && path.length > 0 && isAnotherObject(given, base) && this.reads.hidesData(base))
-      return this.merge(given, undefined, path);
-    const pairs = base?.kind === "array" ? this.traceItems(given, base, path) : undefined;
-    const parts: (readonly [string, string])[] = [];
-    for (const [key, part] of given.parts) {
-      const before = pairs ? pairs.get(part) : base?.parts.get(key);
-      if (!pairs && !this.reads.stored.has(before) && this.isUnchanged(part, before)) continue;
-      const text = this.merge(part, before, [...path, key]);
-      if (text !== undefined || given.kind === "array") parts.push([key, text ?? "null"]);
-    }
-    const storedPath = stored?.path ?? [];
-    for (const [key, part] of base ? this.reads.hiddenParts(base) : []) {
-      if ((!pairs && given.parts.has(key)) || this.revealed.has(part)) continue;
-      // A migration drops what the schema has converted, and keeps what the schema ignores.
-      const isConverted = (): boolean => this.probe(this.text, [[[...storedPath, key]]])?.content !== this.old?.content;
-      if (!this.isMigration || !(pairs || this.cached(`converted ${key}`, this.old, storedPath, isConverted)))
-        parts.push([key, part.text ?? ""]);
-    }
-    return joinParts(given.kind, parts);
-  }
-
-  /** Finds the old item behind each item of a changed array. Throws if a wrong guess would lose hidden fields or misplace them. */
-  private traceItems(given: Tree, old: Tree, path: Path): ReadonlyMap<Tree, Tree> {
-    // A schema that sorts the items and converts all their fields leaves no way to find their stored form.
-    const untraced = [...old.parts.values()].find((item) => item.kind === "object" && !this.reads.stored.has(item));
-    const hasMore = ([, { parts }]: readonly [string, Tree]): boolean =>
-      [...parts.keys()].some((key) => !untraced?.parts.has(key));
-    if (untraced && this.reads.hiddenParts(old).some(hasMore)) throw refusal(path, "reorders and converts its items");
-    const retained = new Set([...given.parts.values()].map(({ value }) => this.findOriginal(value)));
-    const copies = [...given.parts].filter(([, { value }]) => this.findOriginal(value) === undefined);
-    const free = new Set([...old.parts.values()].filter((item) => !retained.has(item)));
-    const guesses = pairItems(
-      copies.map(([, item]) => item),
-      [...free],
-      [...old.parts.values()],
-    );
-    const pairs = new Map<Tree, Tree>();
-    const pairBy = (find: (item: Tree, atSameIndex: Tree | undefined) => Tree | false | undefined): void => {
-      for (const [index, item] of copies) {
-        const match = !pairs.has(item) && find(item, item.kind === "leaf" ? undefined : old.parts.get(index));
-        if (match && free.delete(match)) pairs.set(item, match);
-      }
-    };
-    const field = findKeyField([...old.parts.values()]);
-    const key = (item: Tree): string | undefined =>
-      field === undefined ? identifyingFields(item).join() : item.parts.get(field)?.content;
-    const byKey = new Map(
-      [...free].filter((item) => keyFields(item).includes(field ?? "")).map((item) => [key(item), item]),
-    );
-    const isAligned = field !== undefined || given.parts.size === old.parts.size;
-    pairBy((item) => guesses.get(item)?.content === item.content && guesses.get(item));
-    pairBy((item, before) => byKey.get(key(item)) ?? (isAligned && before && key(before) === key(item) && before));
-    // Any other field can be equal by chance, like the role of two users. Such a guess must not move hidden fields.
-    const hasId = (item: Tree): boolean => idFields.includes(field ?? "") && key(item) !== undefined;
-    const harmless = (match: Tree | undefined): Tree | false | undefined =>
-      match && !this.reads.hidesData(match) && match;
-    pairBy((item) => harmless(guesses.get(item)));
-    pairBy((item, before) => !hasId(item) && harmless(before));
-    const removed = new Set([...free].filter((item) => this.reads.hidesData(item)));
-    const clues = new Set([...removed].flatMap(identifyingFields));
-    // An item with nothing in common with a removed one, not even its index, is new. One field is too little to show that.
-    const isNew = (fields: readonly string[], before: Tree | undefined): boolean =>
-      fields.length > 1 && !(before && removed.has(before)) && !fields.some((one) => clues.has(one));
-    const isUnclear = ([index, item]: readonly [string, Tree]): boolean =>
-      item.kind !== "leaf" && !pairs.has(item) && !hasId(item) && !isNew(identifyingFields(item), old.parts.get(index));
-    if (removed.size === 0 || !copies.some(isUnclear)) return pairs;
-    throw ambiguity(path);
-  }
-
-  /** Returns `text` if it reads back as `given`, or differs only by a normalization such as trimming. */
-  private check(text: string, given: Tree): string {
-    if (this.validate === undefined) return text;
-    const output = toTree(this.validate(JSON.parse(text)));
-    const differences = this.compare({ path: [], old: this.old, given, read: output }, !this.isMigration);
-    const shifted = this.shiftedDefaults.splice(0).find((path) => this.isInput(text, given, path));
-    if (shifted !== undefined) throw refusal(shifted, "would give that field another default");
-    this.checkHiddenFields(
-      [...differences.filter((one) => one.given === undefined), ...this.omitted.splice(0)],
-      text,
-      given,
-    );
-    if (differences.length === 0) return text;
-    const isLossless = this.old !== undefined && !this.reads.hidesData(this.old);
-    const inputs = differences.filter((one) => {
-      if (this.isInput(text, given, one.path)) return one.given !== undefined;
-      // The schema computes this field from others.
-      if (isLossless && (one.given === undefined || one.given.content === one.old?.content)) return false;
-      if (one.old === undefined && this.cached("computed", given, one.path, () => this.isComputed(text, given, one)))
-        return false;
-      throw refusal(one.path, "does not read that field from the stored value");
-    });
-    // A normalization leaves its own output alone. A value of another type than the output is already in the stored form.
-    for (const [written, expected] of [
-      ["given", "read"],
-      ["read", "read"],
-      ["old", "old"],
-    ] as const) {
-      const tried = inputs.filter((one) => typeTag(one[written]?.value) === typeTag(one.given?.value));
-      const result = this.probe(
-        text,
-        tried.map((one) => [one.path, one[written]?.content]),
-      );
-      const wrong = tried.find((one) => partAt(result, one.path)?.content !== one[expected]?.content);
-      if (wrong !== undefined) throw refusal(wrong.path, "would transform the new value again when it is read");
-    }
-    return text;
+  /** Returns the JSON for `given`, which stores the defaults in `stores`. */
+  merge(given: Tree, stores: ReadonlySet<Tree> = new Set()): string {
+    this.written.length = 0;
+    return this.mergePart(given, { path: [], old: this.base?.old, isIndex: false, proof: "id or content" }, stores);
   }
 
   /**
-   * Hidden fields must not undo a change. The same key in upper case can bring a removed field back, and an invalid field can make the schema
-   * replace the whole object with a fallback.
+   * Returns JSON that reads back as `given`, or throws a TypeError. A default that would read differently, such as a random ID, is stored.
+   * If that does not help, the schema computes the field.
    */
-  private checkHiddenFields(changes: readonly Difference[], text: string, given: Tree): void {
-    const parents = new Map(changes.map(({ path }) => [partAt(given, path.slice(0, -1)), path.slice(0, -1)]));
-    const hidden = [...parents].flatMap(([parent, path]) => {
-      const old = parent && this.origins.get(parent);
-      return (old ? this.reads.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
-    });
-    const bare = hidden.length > 0 && this.probe(text, hidden);
-    const remaining = bare && changes.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
-    if (remaining) throw refusal(remaining.path, "does not read that field from the stored value");
+  write(given: Tree): string {
+    const text = this.merge(given);
+    const drifting = this.check(text, given);
+    if (drifting.length === 0) return text;
+    const computed = new Set(this.check(this.merge(given, new Set(drifting)), given));
+    const final = this.merge(given, new Set(drifting.filter((part) => !computed.has(part))));
+    this.check(final, given);
+    return final;
   }
 
-  /** Whether an output field changes with one of the fields beside it. A new object may have a placeholder there. */
-  private isComputed(text: string, given: Tree, { path, read }: Difference): boolean {
-    const parent = path.slice(0, -1);
-    return [...(partAt(given, parent)?.parts ?? [])].some(([key, { value }]) => {
-      const other =
-        typeof value === "number"
-          ? value + 1
-          : typeof value === "string"
-            ? `x${value}`
-            : Array.isArray(value)
-              ? value.slice(1)
-              : !value;
-      const result = this.probe(text, [[[...parent, key], JSON.stringify(other)]]);
-      return result !== undefined && partAt(result, path)?.content !== read?.content;
-    });
-  }
-
-  /** `skipsUnchanged` is for fields that kept their stored form and their place. They may depend on a changed field. */
-  private compare({ path, old: replaced, given, read }: Difference, skipsUnchanged: boolean): readonly Difference[] {
-    const old = (given && this.origins.get(given)) ?? replaced;
-    const isSame = given?.content === old?.content;
-    if (given?.content === read?.content) return [];
-    if (skipsUnchanged && isSame && old === replaced) {
-      if (given !== undefined && !this.reads.stored.has(old)) this.shiftedDefaults.push(path);
-      return [];
+  private mergePart(given: Tree, place: Place, stores: ReadonlySet<Tree>): string {
+    const proven = this.prove(given, place);
+    const original = proven ?? this.reads.originalOf(place.old);
+    const isEqual = given.content === original?.old.content;
+    if (isEqual) this.unchanged.set(given, false);
+    if (given.kind === "leaf")
+      return isEqual && !original.hides ? (original.stored.text ?? "") : stringifyJson(given.value);
+    if (original?.isOpaque === true && original.hides && !(proven && isUntouched(given, original.old)))
+      throw refusal(place.path, "the schema reorders, filters or converts its items, and omits stored data");
+    this.written.push({ given, original: proven, replaces: place.isIndex ? undefined : place.old });
+    if (isEqual && original.isOpaque) return original.stored.text ?? "";
+    const base = original?.old.kind === given.kind && !original.isOpaque ? original : undefined;
+    const placeOf = childPlaces(given, original?.old, place, proven !== undefined);
+    // Stored fields keep their order.
+    const parts = new Map<string, string | undefined>();
+    for (const [key, { text }] of given.kind === "object" ? (base?.stored.parts ?? []) : [])
+      parts.set(key, proven === undefined || proven.old.parts.has(key) ? undefined : text);
+    for (const [key, part] of given.parts) {
+      const isUnstored = base !== undefined && given.kind === "object" && !base.stored.parts.has(key);
+      const isDefault = isUnstored && part.content === base.old.parts.get(key)?.content;
+      if (!isDefault || stores.has(part)) parts.set(key, this.mergePart(part, placeOf(key, part), stores));
+      if (isDefault) this.unchanged.set(part, true);
     }
-    if (given === undefined) return read?.content === old?.content ? [{ path, old, given, read }] : [];
-    if (given.kind === "leaf" || given.kind !== read?.kind || findMovedItems(given, read))
-      return [{ path, old, given, read }];
-    const isObject = given.kind === "object";
-    return [...new Set([...given.parts.keys(), ...read.parts.keys()])].flatMap((key) => {
-      const part = {
-        path: [...path, key],
-        old: old?.parts.get(key),
-        given: given.parts.get(key),
-        read: read.parts.get(key),
-      };
-      const hidden = isObject && !part.old && !part.given && this.reads.stored.get(old)?.parts.get(key);
-      if (hidden && !Object.hasOwn(old?.value as object, key)) this.revealed.add(hidden);
-      // The caller may add a field that the schema does not know, or keep one that belongs to another variant of a union.
-      const isOmitted = part.read === undefined && !Object.hasOwn(read.value as object, key);
-      if (isOmitted && part.old === undefined) this.omitted.push(part);
-      if (isOmitted && (part.old === undefined || this.reads.stored.has(part.old))) return [];
-      return this.compare(
-        part,
-        isObject && !isSame && !this.isMigration && this.reads.stored.get(old)?.kind === "object",
+    if (proven?.hides === true)
+      this.removed.set(
+        given,
+        [...proven.old.parts.keys()].filter((key) => !given.parts.has(key) && !proven.stored.parts.has(key)),
       );
-    });
+    const texts = [...parts].flatMap(([key, text]) => (text === undefined ? [] : [[key, text] as const]));
+    const isAsStored =
+      texts.length === base?.stored.parts.size &&
+      texts.every(([key, text]) => base.stored.parts.get(key)?.text === text);
+    return isAsStored ? (base.stored.text ?? "") : joinParts(given.kind, texts);
   }
 
-  /** Whether the schema takes the output at `path` from the same place in `text`. It does not for a renamed or computed field. */
-  private isInput(text: string, value: Tree | undefined, path: Path): boolean {
-    return this.cached(text === this.text ? "old input" : "input", value, path, () => {
-      const own = partAt(value, path)?.content;
-      const [first, array, empty, last] = [own, "[[]]", "null", own].map((json) => {
-        const result = this.probe(text, [[path, json]]);
-        return result && (partAt(result, path)?.content ?? "");
-      });
-      // The last probe detects a field that changes by itself, such as the time of the read.
-      return first !== undefined && first === last && (array !== first || empty !== first);
-    });
+  /** Returns the object that `given` provably is. Hidden fields do not follow it to another key's schema, which may be a public view. */
+  private prove(given: Tree, { path, old, proof }: Place): Original | undefined {
+    const { key, validate } = this;
+    const known = this.reads
+      .identify(given)
+      .filter(({ read }) => read.validate === validate || (read.key === key && validate !== undefined));
+    if (known.length > 1 && known.some(({ hides }) => hides))
+      throw refusal(path, "it is a spread of several objects, which have fields that the schema omits");
+    const hasId = idOf(given) !== undefined && idOf(given) === idOf(old) && proof !== "none";
+    const isEqual = given.content === old?.content && proof === "id or content";
+    const original = known[0] ?? (hasId || isEqual ? this.reads.originalOf(old) : undefined);
+    if (original?.read.key === key && original.read.isOutdated && original.read.hiding.length > 0)
+      throw new TypeError("cannot write the value: another codec has written the key since it was read; read it again");
+    return original;
   }
 
-  /** Each probe decodes the whole value, so the items of a collection share one result. */
-  private cached(name: string, value: Tree | undefined, path: Path, test: () => boolean): boolean {
-    const shape = path.map((key, at) => {
-      const parent = partAt(value, path.slice(0, at));
-      // A record of objects is a collection at a smaller size, or the probes of nested records would multiply.
-      const sizeMax = at < path.length - 1 ? 10 : 100;
-      return parent?.kind === "array" || (parent?.parts.size ?? 0) > sizeMax ? "" : key;
-    });
-    const id = JSON.stringify([name, this.isMigration, shape]);
-    if (!this.probes.has(id)) this.probes.set(id, test());
-    return this.probes.get(id) === true;
-  }
-
-  /** Decodes `text` with some parts replaced or deleted. Returns undefined if the result is invalid. */
-  probe(text: string, edits: readonly (readonly [path: Path, json?: string | undefined])[]): Tree | undefined {
-    try {
-      const holder = { root: JSON.parse(text) as unknown };
-      for (const [path, json] of edits) {
-        const steps = ["root", ...path];
-        const key = steps.pop() ?? "";
-        // Only own properties are used, because a key can be "__proto__".
-        const parent = steps.reduce<object>((at, step) => Object.getOwnPropertyDescriptor(at, step)?.value, holder);
-        if (json === undefined) Reflect.deleteProperty(parent, key);
-        else Object.defineProperties(parent, Object.getOwnPropertyDescriptors({ [key]: JSON.parse(json) }));
-      }
-      return toTree(this.validate?.(holder.root));
-    } catch {
-      return undefined;
-    }
+  /** Throws if `text` does not read back as `whole`. Returns the unchanged fields without a stored form that read differently. */
+  private check(text: string, whole: Tree): readonly Tree[] {
+    const compare = (given: Tree, read: Tree | undefined, path: Path): readonly Tree[] => {
+      if (read !== undefined && isSpellingOf(given, read)) return [];
+      if (this.unchanged.get(given) === true) return [given];
+      // An unchanged field may belong to the variant of a union that the object had before.
+      if (read === undefined && this.unchanged.has(given)) return [];
+      const ignored = read === undefined ? [] : this.removed.get(given)?.find((key) => read.parts.has(key));
+      if (read === undefined || ignored !== undefined)
+        throw refusal(path.concat(ignored ?? []), "the schema does not read that field from the stored value");
+      const isResized = given.kind === "array" && given.parts.size !== read.parts.size;
+      if (given.kind === "leaf" || given.kind !== read.kind || isResized)
+        throw refusal(path, "the schema would transform the new value again when it is read");
+      return [...given.parts].flatMap(([key, part]) => compare(part, read.parts.get(key), [...path, key]));
+    };
+    return this.validate === undefined ? [] : compare(whole, toTree(this.validate(parseJson(text))), []);
   }
 }
 
-/** Pairs the items of two arrays if a schema has sorted or filtered them. */
-function findMovedItems(one: Tree, other: Tree, isSorted?: () => boolean): ReadonlyMap<Tree, Tree> | undefined {
-  if (one.kind !== "array" || one.content === other.content) return undefined;
-  const pairs = pairItems([...one.parts.values()], [...other.parts.values()]);
-  if (one.parts.size !== other.parts.size) return pairs;
-  if (pairs.size < one.parts.size) return isSorted?.() === true ? pairs : undefined;
-  return [...one.parts].some(([key, item]) => pairs.get(item) !== other.parts.get(key)) ? pairs : undefined;
+/** Returns a function that finds the place of each part of `given`, which continues or replaces `old`. */
+function childPlaces(
+  given: Tree,
+  old: Tree | undefined,
+  parent: Place,
+  isProven: boolean,
+): (key: string, part: Tree) => Place {
+  const hasOtherId = idOf(given) !== idOf(old);
+  const inherited = parent.proof === "none" || parent.isIndex || hasOtherId ? "none" : "id";
+  const proof = isProven ? "id or content" : inherited;
+  if (given.kind === "object" || (isProven && given.content === old?.content))
+    return (key) => ({ path: [...parent.path, key], old: old?.parts.get(key), isIndex: false, proof });
+  const items = [...(old?.parts.values() ?? [])];
+  const [byId, byContent] = [indexUnique(items, idOf), indexUnique(items, ({ content }) => content)];
+  return (key, part) => {
+    const sameId = byId.get(idOf(part));
+    const item = sameId ?? byContent.get(part.content) ?? old?.parts.get(key);
+    return { path: [...parent.path, key], old: item, isIndex: true, proof: sameId && proof !== "none" ? "id" : "none" };
+  };
 }
 
-/** A default that comes from the clock, such as today's date or an expiry time, can be equal in two decodings. */
-function hasCurrentTime({ value, parts }: Tree): boolean {
-  const time = typeof value === "string" ? Date.parse(value) : value instanceof Date ? value.getTime() : value;
-  if (typeof time !== "number") return [...parts.values()].some(hasCurrentTime);
-  return [time, time * 1000].some((ms) => Math.abs(ms - Date.now()) < twoYearsMs);
+/** Whether a part is the one that was read, and has not been mutated. Objects that look equal can differ in their hidden fields. */
+function isUntouched(given: Tree, old: Tree | undefined): boolean {
+  if (given.content !== old?.content || (given.kind === "object" && given.value !== old.value)) return false;
+  return [...given.parts].every(([key, part]) => isUntouched(part, old.parts.get(key)));
 }
 
-function partAt(tree: Tree | undefined, path: Path): Tree | undefined {
-  return path.reduce((part, key) => part?.parts.get(key), tree);
-}
-
-function describePath(path: Path): string {
-  return path.length === 0 ? "the value" : JSON.stringify(path.join("."));
-}
-
-/** Throws if one of the objects, whose successor is in doubt, has hidden fields. */
-export function refuseHiddenData(reads: JsonReads, doubtful: readonly (Tree | undefined)[]): void {
-  const old = doubtful.find((one) => one !== undefined && reads.hidesData(one));
-  if (old !== undefined) throw ambiguity(reads.stored.get(old)?.path ?? []);
-}
-
-function ambiguity(path: Path): TypeError {
+/** `advice` is the alternative to a write without the schema. */
+export function refusal(path: Path, why: string, advice = ""): TypeError {
+  const place = path.length === 0 ? "the value" : JSON.stringify(path.join("."));
   return new TypeError(
-    `cannot write ${describePath(path)}: it has fields that the schema omits, and it is unclear which objects were edited or moved ` +
-      "and which are new; edit or move the object itself through one schema, or remove it in a write of its own and read the key again, " +
-      "or make the schema keep unknown fields",
+    `cannot write ${place}: ${why}; ${advice}change the stored form through json() without a schema`,
   );
 }
 
-function refusal(path: Path, why: string): TypeError {
-  return new TypeError(
-    `cannot write ${describePath(path)}: the schema ${why}; change the stored form through json() without a schema`,
-  );
+/** Maps each key to its item, or to undefined if several items have that key. */
+function indexUnique(items: Iterable<Tree>, keyOf: (item: Tree) => unknown): Map<unknown, Tree | undefined> {
+  const index = new Map<unknown, Tree | undefined>();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (key !== undefined) index.set(key, index.has(key) ? undefined : item);
+  }
+  return index;
 }

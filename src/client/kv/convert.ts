@@ -3,8 +3,8 @@
 import type * as wire from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { hexId } from "../../base/text/format-numbers.js";
-import { type Bytes, describeType, type Key, keyBytes, valueBytes } from "../bytes.js";
-import { type Codec, utf8 } from "../codecs.js";
+import { type Bytes, describeType, type Key, keyBytes, keyToString, valueBytes } from "../bytes.js";
+import type { Codec } from "../codecs.js";
 import { DecodeError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import type { Binding, Lease } from "../lease/types.js";
@@ -172,7 +172,7 @@ export function toKeyValue<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
  * `list` about a third faster.
  */
 function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: Bytes, value: V): void {
-  this.key = utf8.decode(bytesOfKey);
+  this.key = keyToString(bytesOfKey);
   this.keyBytes = bytesOfKey;
   this.value = value;
   this.createRevision = kv.createRevision;

@@ -28,7 +28,7 @@ const counterRange = `between ${Number.MIN_SAFE_INTEGER} and ${Number.MAX_SAFE_I
 const counterCodec: Codec<number> = {
   encode: (count) => utf8.encode(String(count)),
   decode: (value) => {
-    const text = utf8.decode(value);
+    const text = Buffer.from(value).toString();
     if (/^-?\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
     throw codecError(`increment() needs a decimal integer ${counterRange}; overwrite or delete the key`);
   },

@@ -92,8 +92,10 @@ export async function update<V>(
       const rewrite = codec.startRewrite?.();
       rewrite?.read("", current?.value, old?.value);
       const next = await slot.run(() => updates.awaitCallback(change(old?.value), whole));
-      if (next === undefined) return old;
-      const [put, attempt] = await write(rewrite?.write("", next) ?? codec.encode(next), current);
+      const encoded = next === undefined ? undefined : (rewrite?.write("", next) ?? codec.encode(next));
+      rewrite?.finish();
+      if (encoded === undefined) return old;
+      const [put, attempt] = await write(encoded, current);
       if (attempt.succeeded) return toKeyValue(entryAfterPut(put, current, attempt.header.revision), codec);
       onConflict?.();
       if (attempts >= maxAttempts) throw conflict(attempt.current, attempts, called);

@@ -33,10 +33,11 @@ import type * as wire from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
+import { keyToString } from "../bytes.js";
 import { CallScope } from "../calls/call-deadline.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Calls } from "../calls/send-rpc.js";
-import { type Codec, utf8 } from "../codecs.js";
+import type { Codec } from "../codecs.js";
 import { EtcdError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import type { View } from "../kv/conditional-writes.js";
@@ -175,7 +176,7 @@ class TypedWatch<V> implements Watch<V> {
     const keyBytes = copyBytes(wireKv.key);
     const deleteEvent = {
       type: "delete",
-      key: utf8.decode(keyBytes),
+      key: keyToString(keyBytes),
       keyBytes,
       modRevision: wireKv.modRevision,
     } as const;

@@ -69,6 +69,7 @@ const valibotJob = v.object({
 type Job = z.output<typeof zodJob>;
 const a = { name: " a ", timeout: 5, at: "2020-01-02", owner: "A" };
 const b = { name: "b", timeout: 6, tries: 1, owner: "B" };
+const fresh = { name: " a ", timeout: 0, at: "2020-01-02" };
 const c = { name: "c", timeout: 6, owner: "C" };
 
 describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchema<Record<string, Job>>]>([
@@ -81,7 +82,6 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
       { tries: 4 },
       { name: " z " },
       { name: "a  " },
-      { extra: 1, toLocaleString: 2 } as object,
       { at: undefined },
       { at: "2021-01-01" },
       { timeout: 0 },
@@ -94,8 +94,7 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
       });
     }
     expect(await updated(job, a, (old) => old.at?.setTime(1) && old)).toEqual({ ...a, at: new Date(1).toJSON() });
-    for (const one of [a, b])
-      expect(await updated(job, one, set({ tries: undefined }))).toEqual({ ...one, tries: undefined });
+    expect(await updated(job, b, set({ tries: undefined }))).toEqual({ ...b, tries: undefined });
   });
 
   it("refuses a value that would be transformed again, or is invalid", async () => {
@@ -103,11 +102,12 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
     expect(await updated(job, a, set({ timeout: 5 }))).toMatch('"timeout"');
     expect(await updated(list, [a], (old) => [...old, c])).toMatch('"1.timeout"');
     expect(await updated(job, a, set({ name: 1 }))).toMatch("does not match the schema: name");
+    expect(await updated(job, a, set({ extra: 1 }))).toMatch('"extra": the schema does not read');
   });
 
   it("checks a new key in the same way", async () => {
     expect(await updated(job, undefined, () => a)).toMatch('"timeout"');
-    expect(await updated(job, undefined, () => ({ ...a, timeout: 0 }))).toEqual({ ...a, timeout: 0 });
+    expect(await updated(job, undefined, () => fresh)).toEqual(fresh);
   });
 
   it("moves the stored form with an object", async () => {
@@ -157,208 +157,142 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
   });
 });
 
-it("does not give the unknown fields of a removed item to a new one", async () => {
-  const users = z.array(z.object({ id: z.number().optional(), name: z.string(), team: z.string() }));
-  const [ada, bob, eve] = ["ada", "bob", "eve"].map((name) => ({ name, team: "x" }));
-  expect(await updated(users, [{ ...ada, id: 1, admin: true }], () => [{ ...eve, id: 2 }])).toEqual([
-    { ...eve, id: 2 },
-  ]);
-  expect(await updated(users, [{ ...ada, admin: true }, bob], (old) => [old[1], eve])).toMatch("unclear which objects");
-  expect(await updated(users, [ada, bob], (old) => [old[1], eve])).toEqual([bob, eve]);
-});
-
-it("does not identify an item by a field that is equal by chance", async () => {
-  for (const key of ["name", "login"]) {
-    const users = z.array(z.object({ [key]: z.string(), role: z.string() }));
-    const stored = ["admin", "guest"].map((role, at) => ({ [key]: `user${at}`, role, password: at }));
-    const eve = { [key]: "eve", role: "admin" };
-    expect(await updated(users, stored, (old) => [eve, old[1]])).toMatch("unclear which objects");
-    expect(await updated(users, stored, (old) => [old[1], eve])).toMatch("unclear which objects");
-    const promote = (all: object[]) => all.map(set({ role: "admin" }));
-    expect(await updated(users, stored, promote)).toEqual(promote(stored));
-  }
-});
-
-it("does not give the unknown fields of a nested object to its replacement", async () => {
-  const schema = z.object({ owner: z.object({ id: z.number(), name: z.string() }) });
-  const stored = { owner: { id: 1, name: "ada", admin: true } };
-  const eve = { owner: { id: 2, name: "eve" } };
-  expect(await updated(schema, stored, () => eve)).toEqual(eve);
-  const renumber = ({ owner }: typeof eve) => ({ owner: { ...owner, id: 2 } });
-  expect(await updated(schema, stored, renumber)).toEqual(renumber(stored));
-});
-
-const finish = ({ todo, done }: { todo: object[]; done: object[] }) => ({
-  todo: todo.slice(1),
-  done: [...done, { ...todo[0], done: true }],
-});
-const swap = ({ x, y }: Record<string, object>) => ({ x: { ...y, done: true }, y: { ...x } });
-const transfer = (all: Record<string, object>) => ({ a: { ...all["a"], balance: 0 }, b: { ...all["b"], balance: 5 } });
-const select = ({ all }: { all: object[] }) => ({ all, active: { ...all[0] } });
-const take = (old: { all: object[] }) => ({ ...select(old), all: [] });
-const rotate = (all: object[]) => [...all.slice(1), { at: 9, msg: "c" }];
-const rename = (all: object[]) => all.slice(1).map(set({ name: "z" }));
+const unclear = "a new object may be either an edit of it or a replacement";
+const duplicated = "which a copy would duplicate";
 const newestFirst = (at: z.ZodType<Date | number>) =>
   z.array(z.object({ at, done: z.boolean() })).transform((all) => all.toSorted((x, y) => +y.at - +x.at));
 const timed = (...times: unknown[]) => times.map((at, x) => ({ at, done: false, x }));
 const finishFirst = (all: object[]) => Object.assign(all[0]!, { done: true }) && all;
 const retryTwice = ({ retry }: { retry: object }) => ({ retry: { ...retry, tries: 2 } });
 
-describe("an edited copy", () => {
-  const card = z.object({
-    id: z.number().optional(),
-    title: z.string(),
-    done: z.boolean(),
-    timeout: seconds.optional(),
-  });
-  const board = z.object({ todo: z.array(card), done: z.array(card) });
-  const cards = ["a", "b", "c"].map((title, id) => ({ id, title, done: false, owner: title }));
+describe("the hidden fields of an object", () => {
+  const user = z.object({ id: z.number().optional(), name: z.string(), role: z.string().optional() });
+  const users = z.array(user);
+  const team = z.object({ all: users, lead: user.optional() });
+  const [ada, bob] = ["ada", "bob"].map((name) => ({ name, role: "x", token: name })) as [object, object];
+  const eve = { name: "eve", role: "x" };
+  const numbered = [ada, bob].map((one, id) => ({ ...one, id }));
 
-  it("keeps its stored form in another array or field", async () => {
-    const stored = { todo: cards.map(set({ timeout: 5 })), done: [] };
-    expect(await updated(board, stored, finish)).toEqual(finish(stored));
-    expect(await updated(board, stored, (old) => finish(structuredClone(old)))).toEqual(finish(stored));
-    const pair = { x: cards[0]!, y: cards[1]! };
-    expect(await updated(z.record(z.string(), card), pair, swap)).toEqual(swap(pair));
-  });
-
-  it("does not take the unknown fields of the object that it displaces", async () => {
-    const job = z.object({ id: z.string().optional(), name: z.string().optional(), host: z.string() });
-    const schema = z.object({ all: z.array(job), active: job });
-    for (const key of ["id", "name"]) {
-      const stored = { all: [{ [key]: "new", host: "h", x: 1 }], active: { [key]: "old", host: "h", x: 2 } };
-      expect(await updated(schema, stored, take)).toEqual(take(stored));
-      expect(await updated(schema, stored, select)).toMatch("unclear");
-    }
-    const queue = { all: [{ id: "new", host: "none", x: 1 }], active: { id: "old", host: "h", x: 2 } };
-    const started = { all: [], active: { id: "new", host: "h" } };
-    expect(await updated(schema, queue, () => started)).toEqual({ all: [], active: { ...started.active, x: 1 } });
-    const twins = [1, 2].map((x) => ({ name: "twin", host: "h", x }));
-    expect(await updated(schema, { all: twins, active: { host: "b" } }, take)).toMatch("unclear");
-    expect(await updated(schema, { all: [{ host: "a", x: 1 }], active: { host: "b", x: 2 } }, take)).toMatch("unclear");
+  it.each(["name", "email", "sku", "taskId", "_id"])("never pass to a new object with the same %s", async (field) => {
+    const schema = z.object({ [field]: z.string(), n: z.number() });
+    const [stored, next] = [
+      { [field]: "a", n: 1, admin: true },
+      { [field]: "a", n: 2 },
+    ];
+    expect(await updated(schema, stored, () => next)).toMatch(unclear);
+    expect(await updated(z.array(schema), [stored], () => [next])).toMatch(unclear);
+    expect(await updated(z.record(z.string(), schema), { stored }, () => ({ stored: next }))).toMatch(unclear);
+    expect(await updated(z.record(z.string(), schema), { stored }, () => ({ next }))).toMatch(unclear);
   });
 
-  it("is not confused with a new object or a reference", async () => {
-    const sessions = z.record(z.string(), z.object({ email: z.string(), until: z.number() }));
-    const [stored, next] = [{ one: { email: "a", until: 1, mfa: true } }, { two: { email: "a", until: 2 } }];
-    expect(await updated(sessions, stored, () => next)).toMatch("unclear");
-    expect(await updated(sessions, stored, set(next))).toEqual({ ...stored, ...next });
-    const team = z.object({ cards: z.array(card), top: card.omit({ done: true }) });
-    const top = { id: 1, title: "b" };
-    expect(await updated(team, { cards, top: { id: 0, title: "a" } }, set({ top }))).toEqual({ cards, top });
-    const log = ["a", "b"].map((msg, at) => ({ at, msg, x: at }));
-    expect(await updated(z.array(z.object({ at: z.number(), msg: z.string() })), log, rotate)).toEqual(rotate(log));
+  it("follow a spread wherever it goes, also with another id", async () => {
+    const promote = ({ all: [first, ...all] }: { all: object[] }) => ({ all, lead: { ...first, role: "y" } });
+    expect(await updated(team, { all: [ada, bob] }, promote)).toEqual(promote({ all: [ada, bob] }));
+    const renumber = (all: object[]) => all.toReversed().map((one, id) => ({ ...one, id }));
+    expect(await updated(users, numbered, renumber)).toEqual(renumber(numbered));
   });
 
-  it.each(["_id", "taskId", "sku"])("is recognized by %s", async (key) => {
-    const stored = ["a", "b"].map((name) => ({ [key]: name, name, x: name }));
-    expect(await updated(z.array(z.object({ [key]: z.string(), name: z.string() })), stored, rename)).toEqual(
-      rename(stored),
-    );
+  it("follow a unique id in the same place", async () => {
+    expect(await updated(users, numbered, (all) => structuredClone(all).toReversed())).toEqual(numbered.toReversed());
+    expect(await updated(user, numbered[0], () => ({ id: 0, name: "z" }))).toEqual({ id: 0, name: "z", token: "ada" });
+    expect(await updated(users, numbered.map(set({ id: 1 })), () => [{ ...eve, id: 1 }])).toMatch(unclear);
+    expect(await updated(team, { all: numbered }, () => ({ all: [], lead: { ...eve, id: 1 } }))).toMatch(unclear);
   });
 
-  it("never duplicates unknown fields", async () => {
-    const user = z.object({ id: z.string(), name: z.string() });
-    const schema = z.object({ users: z.array(user), author: user.optional(), editor: user.optional() });
-    const author = { id: "a", name: "ada" };
-    const stored = { users: [{ ...author, password: "secret" }] };
-    expect(await updated(schema, stored, set({ author }))).toEqual({ ...stored, author });
-    expect(await updated(schema, stored, set({ users: [], author, editor: { ...author } }))).toMatch("unclear");
-    const result = await transacted(schema, { a: stored }, async (values) => {
-      const [first] = [await values.get("a"), await values.get("a")];
-      values.put("a", { ...first!, author });
-      values.put("b", { users: [], author });
+  it("do not follow an id into another parent", async () => {
+    const teams = [ada, bob].map((one) => ({ all: [{ ...one, id: 1 }] }));
+    expect(await updated(z.array(team), teams, (all) => structuredClone(all).toReversed())).toMatch(unclear);
+    const owned = team.extend({ id: z.number() });
+    expect(await updated(owned, { ...teams[0], id: 1 }, () => ({ id: 2, all: [{ ...eve, id: 1 }] }))).toMatch(unclear);
+  });
+
+  it("stay in an unchanged part of the same object, but not of its replacement", async () => {
+    const stored = { all: [ada], lead: bob };
+    expect(await updated(team, stored, structuredClone)).toEqual(stored);
+    expect(await updated(team, stored, (old) => ({ ...old, all: [], lead: structuredClone(old.lead) }))).toEqual({
+      ...stored,
+      all: [],
     });
-    expect(result).toEqual({ a: { ...stored, author }, b: { users: [], author } });
+    expect(await updated(team, stored, (old) => ({ all: [], lead: structuredClone(old.lead) }))).toMatch(unclear);
   });
 
-  it.each<[object, object]>([
-    [{ id: 7, state: "queued" }, { state: "running" }],
-    [{ jobId: "a", state: "queued" }, { state: "running" }],
-    [{ id: "a", error: "e", tries: 1 }, { error: undefined }],
-    [
-      { state: "queued", at: 1, tries: 1, payload: "p" },
-      { state: "running", at: 2, tries: 2 },
-    ],
-  ])("of %j cannot take its place under another key, but the object itself can", async (job, change) => {
-    const schema = z.object(Object.fromEntries(Object.keys(job).map((key) => [key, z.unknown().optional()])));
-    const move = (stored: object, copies: boolean, readsTarget = false) =>
-      transacted(schema, { a: stored }, async (jobs) => {
-        const old = (await jobs.get("a"))!;
-        if (readsTarget) await jobs.get("b");
-        jobs.put("b", Object.assign(copies ? { ...old } : old, change));
-        jobs.delete("a");
-      });
-    for (const readsTarget of [false, true]) expect(await move({ ...job, x: 1 }, true, readsTarget)).toMatch("unclear");
-    expect(await move({ ...job, x: 1 }, false)).toEqual({ b: { ...job, ...change, x: 1 } });
-    expect(await move(job, true)).toEqual({ b: { ...job, ...change } });
+  it("are removed with it, also beside a new object with another id", async () => {
+    expect(await updated(users, [ada, bob], (all) => all.slice(1).map(set({ role: "y" })))).toEqual([
+      { ...bob, role: "y" },
+    ]);
+    expect(await updated(users, numbered, () => [{ ...eve, id: 2 }])).toEqual([{ ...eve, id: 2 }]);
+    expect(await updated(users, [ada, bob], (all) => [all[1], eve])).toMatch(unclear);
+    expect(await updated(user, numbered[0], () => ({ ...eve, id: 2 }))).toMatch(unclear);
   });
 
-  it("of an item is checked in another key", async () => {
-    const move = (stored: object[], copy: (item: object) => object) =>
-      transacted<object[]>(z.array(card), { a: stored }, async (lists) => {
-        const [first, ...rest] = (await lists.get("a"))!;
-        lists.put("a", rest);
-        lists.put("b", [copy(first!)]);
-      });
-    const timedCards = cards.map(set({ timeout: 5 }));
-    expect(await move(timedCards, (item) => item)).toEqual({ a: timedCards.slice(1), b: [timedCards[0]] });
-    expect(await move(timedCards, set({ id: 9, title: "z" }))).toMatch("would transform");
-    expect(await move(cards, set({ done: true }))).toMatch("unclear");
-    const renamed = z.object({ user_name: z.string() }).transform((old) => ({ name: old.user_name }));
-    const result = await transacted(renamed, { a: { user_name: "ada" } }, async (users) =>
-      users.put("b", { ...(await users.get("a"))! }),
-    );
-    expect(result).toMatch("does not match the schema");
-  });
-
-  it("is refused after a move if it has no key", async () => {
-    expect(await updated(board, { todo: cards.map(set({ id: undefined })), done: [] }, finish)).toMatch(
-      "unclear which objects",
-    );
-  });
-
-  it.each<[string, (all: object[]) => object[]]>([
-    ["removal", (all) => all.slice(1)],
-    ["reversal", (all) => all.toReversed()],
-    ["new first item", (all) => [{ title: "new", done: false }, ...all]],
-  ])("is refused if it is renumbered after a %s, unless no unknown fields exist", async (_, change) => {
-    const copied = (all: object[]) => change(all).map((item, id) => ({ ...item, id }));
-    const inPlace = (all: object[]) => change(all).map((item, id) => Object.assign(item, { id }));
-    expect(await updated(z.array(card), cards, copied)).toMatch("unclear which objects");
-    expect(await updated(z.array(card), cards, inPlace)).toEqual(copied(cards));
-    const plain = cards.map(({ owner: _owner, ...rest }) => ({ ...rest, timeout: 0 }));
-    expect(await updated(z.array(card.extend({ n: z.number().default(1) })), plain, copied)).toMatchObject(
-      copied(plain),
-    );
-  });
-
-  it("stays in place if it only takes a value that another object had", async () => {
-    const counters = z.record(z.string(), z.object({ n: z.number() }));
-    const stored = { a: { n: 1, x: "a" }, b: { n: 2, x: "b" } };
-    expect(await updated(counters, stored, () => ({ a: { n: 2 }, b: { n: 3 } }))).toEqual({
-      a: { n: 2, x: "a" },
-      b: { n: 3, x: "b" },
+  it("are not duplicated by a copy, or mixed by a merge", async () => {
+    expect(await updated(users, [ada], (all) => [...all, { ...all[0], name: "eve" }])).toMatch(duplicated);
+    expect(await updated(users, [ada, bob], (all) => [{ ...all[0], ...all[1] }])).toMatch("spread of several");
+    const reference = { id: 0, name: "ada" };
+    expect(await updated(team, { all: numbered }, set({ lead: reference }))).toEqual({
+      all: numbered,
+      lead: reference,
     });
-    const account = z.object({ currency: z.string(), balance: z.number() });
-    const accounts = { a: { currency: "EUR", balance: 5, x: "a" }, b: { currency: "EUR", balance: 0, x: "b" } };
-    expect(await updated(z.record(z.string(), account), accounts, transfer)).toEqual(transfer(accounts));
-    const closed = await transacted(account, accounts, async (all) => {
-      all.put("b", { ...(await all.get("b"))!, balance: (await all.get("a"))!.balance });
+  });
+
+  it("move to another key, and are not copied to one", async () => {
+    const write = (isMove: boolean) =>
+      transacted(user, { a: ada }, async (all) => {
+        all.put("b", { ...(await all.get("a"))!, role: "y" });
+        if (isMove) all.delete("a");
+      });
+    expect(await write(true)).toEqual({ b: { ...ada, role: "y" } });
+    expect(await write(false)).toMatch(duplicated);
+    const rebuilt = await transacted(user, { a: ada }, async (all) => {
+      all.put("b", { name: (await all.get("a"))!.name });
       all.delete("a");
     });
-    expect(closed).toEqual({ b: transfer(accounts).b });
+    expect(rebuilt).toMatch(unclear);
   });
-});
 
-it("refuses a replacement that has nothing in common with a moved or identified object", async () => {
-  const user = z.object({ userId: z.string().optional(), name: z.string() });
-  const schema = z.object({ owner: user, past: user.optional() });
-  const eve = { userId: "e", name: "eve" };
-  expect(await updated(schema, { owner: { userId: "a", name: "ada", x: 1 } }, set({ owner: eve }))).toMatch("unclear");
-  expect(await updated(schema, { owner: { name: "ada", x: 1 } }, (old) => ({ owner: eve, past: old.owner }))).toMatch(
-    "unclear",
-  );
+  it("do not hinder an edit of another key while it is deleted", async () => {
+    const result = await transacted(user, { a: ada, b: eve }, async (all) => {
+      all.put("b", { ...(await all.get("b"))!, role: (await all.get("a"))!.name });
+      all.delete("a");
+    });
+    expect(result).toEqual({ b: { ...eve, role: "ada" } });
+  });
+
+  it("of a frozen object follow only the object or its id", async () => {
+    expect(await updated(z.array(user.readonly()), [ada, bob], (all) => all.toReversed())).toEqual([bob, ada]);
+    expect(await updated(user.readonly(), ada, set({ role: "y" }))).toMatch(unclear);
+    expect(await updated(user.readonly(), numbered[0], set({ role: "y" }))).toEqual({ ...numbered[0], role: "y" });
+  });
+
+  it("leave no mark on the objects afterwards", async () => {
+    const seen: object[] = [];
+    await updated(user, ada, (old) => seen.push(old, { ...old, role: "y" }) && seen[1]);
+    expect(seen.map(Object.getOwnPropertySymbols)).toEqual([[], []]);
+  });
+
+  it("stay with their owner in any mix of moves, edits, copies and new objects, unless the write is refused", async () => {
+    const owners = ["a", "b", "c"];
+    const stored = owners.map((name) => ({ name, role: "x", token: name }));
+    const makers = [
+      (one: object) => one,
+      set({ role: "y" }),
+      (one: object) => structuredClone(one),
+      () => ({ name: "new", role: "x" }),
+    ];
+    const picks = fc.array(fc.tuple(fc.nat(2), fc.nat(3)), { maxLength: 4 });
+    let written = 0;
+    const property = fc.asyncProperty(picks, async (chosen) => {
+      const result = await updated(users, stored, (all) => chosen.map(([at, how]) => makers[how]!(all[at]!)));
+      if (typeof result === "string") return;
+      written += 1;
+      const items = result as { name: string; token?: string }[];
+      expect(items.map(({ name }) => name)).toEqual(chosen.map(([at, how]) => (how === 3 ? "new" : owners[at])));
+      for (const { name, token } of items) expect([name, undefined]).toContain(token);
+      for (const { name } of items) expect(name === "new" || items.some(({ token }) => token === name)).toBe(true);
+    });
+    await fc.assert(property, { numRuns: 200 });
+    expect(written).toBeGreaterThan(20);
+  });
 });
 
 describe("an STM transaction", () => {
@@ -369,7 +303,6 @@ describe("an STM transaction", () => {
     const next = { name: "b", state: "queued" };
     const result = await transacted(z.array(task), { a: [stored] }, async (lists) => {
       await lists.get("a");
-      expect(() => lists.put("a", [next])).toThrow("read the key again");
       lists.put("a", []);
       lists.put("a", [...(await lists.get("a"))!, next]);
     });
@@ -384,7 +317,7 @@ describe("an STM transaction", () => {
 
   it("neither loses nor discloses anything when an object goes to another schema", async () => {
     const running = { name: "a", state: "running" };
-    expect(await start(stored, true)).toMatch("unclear");
+    expect(await start(stored, true)).toMatch(unclear);
     expect(await start(stored, false)).toEqual({ a: [stored], b: running });
     expect(await start({ ...running, timeout: 5 }, true)).toMatch("would transform");
     expect(await start({ state: "queued", name: "a" }, true)).toEqual({ a: [], b: running });
@@ -394,13 +327,14 @@ describe("an STM transaction", () => {
     transacted(task, { a: { ...stored, x: 0.1 + 0.2 } }, async (tasks) => {
       const old = (await tasks.get("a"))!;
       await tasks.as(json()).get("a");
-      expect(() => tasks.as(json()).put("a", 1n)).toThrow("BigInt");
+      expect(() => tasks.as(json()).put("a", Number.NaN)).toThrow("NaN");
       for (const key of ["a", "b"]) tasks.put(key, { ...old, state: key });
       for (const key of deleted) tasks.delete(key);
     });
 
   it("counts only the writes that remain", async () => {
-    expect(await copy(["a"])).toMatch("unclear");
+    expect(await copy([])).toMatch(duplicated);
+    expect(await copy(["a"])).toEqual({ b: { ...stored, state: "b", x: 0.1 + 0.2 } });
     expect(await copy(["a", "b"])).toEqual({});
   });
 
@@ -410,7 +344,7 @@ describe("an STM transaction", () => {
       await tasks.get("b");
       tasks.put("b", (await tasks.as(json(state.extend({}))).get("a"))!);
     });
-    expect(result).toMatch("unclear");
+    expect(result).toMatch(unclear);
   });
 
   it("stores a literal that only shares a default with a read", async () => {
@@ -450,13 +384,13 @@ describe("an STM transaction", () => {
   );
 });
 
-it("does not pair items by index if the schema sorts them by a converted field", async () => {
-  const dated = timed("2020-01-01", "2020-02-01");
-  expect(await updated(newestFirst(z.coerce.date()), dated, finishFirst)).toEqual([
-    { ...dated[1], done: true },
-    dated[0],
-  ]);
-  expect(await updated(newestFirst(z.coerce.number()), timed("1", "2"), finishFirst)).toMatch("reorders and converts");
+it("refuses to change an array that the schema sorts or filters, if it hides data", async () => {
+  const refused = "reorders, filters or converts its items";
+  expect(await updated(newestFirst(z.coerce.date()), timed("2020-01-01", "2020-02-01"), finishFirst)).toMatch(refused);
+  expect(await updated(newestFirst(seconds), timed(1, 2), finishFirst)).toMatch(refused);
+  expect(await updated(newestFirst(z.number()), timed(1, 2, 2), ([x, y, last]) => [y, x, last])).toMatch(refused);
+  const positive = z.array(z.number()).transform((all) => all.filter((n) => n > 0));
+  expect(await updated(positive, [-1, 1], () => [1, 2])).toMatch(refused);
   const stored = { n: 1, list: timed(String(Date.now() - 1), String(Date.now())) };
   const outer = z.object({ n: z.number(), list: newestFirst(z.coerce.number()) });
   expect(await updated(outer, stored, set({ n: 2 }))).toEqual({ ...stored, n: 2 });
@@ -468,19 +402,14 @@ it("refuses a change that the schema's fallback would hide", async () => {
   );
 });
 
-it("stores only the changed field of an absent section, unless the section needs the others", async () => {
-  const section = z.object({ wait: seconds.prefault(5), tries: z.number().default(1) }).prefault({});
-  expect(await updated(z.object({ retry: section }), {}, retryTwice)).toEqual({ retry: { tries: 2 } });
+it("stores a section that was absent when one of its fields changes", async () => {
   const required = z.object({ wait: z.number(), tries: z.number() }).default({ wait: 5, tries: 1 });
   expect(await updated(z.object({ retry: required }), {}, retryTwice)).toEqual({ retry: { wait: 5, tries: 2 } });
 });
 
 it("does not bring back a field that the new value lacks", async () => {
   const headers = z.record(z.string().toLowerCase(), z.number());
-  expect(await updated(headers, { A: 1, B: 2 }, () => ({ b: 2 }))).toEqual({ b: 2 });
-  const union = z.union([variant("http", 80), variant("https", 80).extend({ insecure: z.boolean().optional() })]);
-  const https = { kind: "https" };
-  expect(await updated(union, { kind: "http", insecure: true, x: 1 }, set(https))).toEqual({ ...https, x: 1 });
+  expect(await updated(headers, { A: 1, B: 2 }, set({ a: undefined }))).toMatch('"a": the schema does not read');
 });
 
 it("keeps renamed fields, and refuses to change them", async () => {
@@ -490,28 +419,20 @@ it("keeps renamed fields, and refuses to change them", async () => {
   const stored = { on: true, user_name: "a", user_id: 1, other: 1 };
   expect(await updated(schema, stored, set({ on: false }))).toEqual({ ...stored, on: false });
   for (const name of ["b", undefined])
-    expect(await updated(schema, stored, set({ name }))).toMatch('"name": the schema does not read');
+    expect(await updated(schema, stored, set({ name }))).toMatch('cannot write "name"');
   expect(await updated(schema, { on: true }, set({ name: "b" }))).toMatch('"name"');
-  expect(await updated(schema, stored, set({ user_name: "b" }))).toEqual({ ...stored, user_name: "b" });
 });
 
 it("lets computed fields follow a change", async () => {
   const schema = z.object({ n: z.number() }).transform(({ n }) => ({ n, double: 2 * n }));
   expect(await updated(schema, { n: 1, x: 1 }, set({ n: 2 }))).toEqual({ n: 2, x: 1 });
   expect(await updated(schema, undefined, () => ({ n: 2, double: 4 }))).toMatchObject({ n: 2 });
-  expect(await updated(z.array(schema), [{ n: 1, double: 2 }], (old) => old.map(set({ n: 2 })))).toMatchObject([
-    { n: 2 },
-  ]);
-  expect(await updated(z.array(schema), [{ n: 1 }], (old) => [...old, { ...old[0], n: 2 }])).toMatchObject([
-    { n: 1 },
-    { n: 2 },
-  ]);
-  expect(await updated(schema, undefined, () => ({ n: 2, double: 0 }))).toMatchObject({ n: 2 });
+  expect(await updated(schema, undefined, () => ({ n: 2, double: 0 }))).toMatch('"double"');
 });
 
-it("stores the new layout of a schema that migrates, and another variant of a union", async () => {
+it("refuses a change that an old layout would override, and stores another variant of a union", async () => {
   const schema = z.union([z.object({ s: seconds }).transform(({ s }) => ({ ms: s })), z.object({ ms: z.number() })]);
-  expect(await updated(schema, { s: 5, x: 1 }, set({ ms: 7 }))).toEqual({ ms: 7, x: 1 });
+  expect(await updated(schema, { s: 5, x: 1 }, set({ ms: 7 }))).toMatch('"ms"');
   const union = z.union([variant("http", 80), variant("https", 443)]);
   expect(await updated(union, { kind: "http" }, () => ({ kind: "https", port: 80 }))).toEqual({
     kind: "https",
@@ -520,69 +441,26 @@ it("stores the new layout of a schema that migrates, and another variant of a un
 });
 
 it("stores generated defaults, so that they stop changing", async () => {
-  const schema = z.object({
-    id: z.string().default(randomUUID),
-    due: z.string().default(() => new Date(Date.now() + 30 * 86_400_000).toJSON().slice(0, 10)),
-    at: z.number().default(() => Math.floor(Date.now() / 1000)),
-  });
+  const schema = z.object({ id: z.string().default(randomUUID), tries: z.number().default(3) });
   const stamped = z.object({ n: z.number() }).transform((old) => ({ ...old, readId: randomUUID() }));
   expect(await updated(stamped, { n: 1, x: 1 }, set({ n: 2 }))).toEqual({ n: 2, x: 1 });
-  let seen: unknown;
-  expect(await updated(schema, {}, (old) => (seen = old))).toEqual(seen);
+  let id: string | undefined;
+  expect(await updated(schema, {}, (old) => (id = old.id) && old)).toEqual({ id });
 });
 
-it("distinguishes normalizations from other transforms", async () => {
-  const numbers = z.array(z.number());
-  const unique = numbers.transform((all) => [...new Set(all)]);
-  expect(await updated(unique, [1, 1, 2], () => [2])).toEqual([2]);
-  expect(await updated(unique, [1], () => [1, 1])).toEqual([1, 1]);
-  expect(
-    await updated(
-      z.number().transform((n) => Math.min(n, 9)),
-      9,
-      () => 10,
-    ),
-  ).toBe(10);
-  const sorted = z.array(z.object({ n: z.number() })).transform((all) => all.toSorted((x, y) => x.n - y.n));
-  expect(
-    await updated(
-      sorted,
-      [
-        { n: 3, x: 3 },
-        { n: 2, x: 2 },
-      ],
-      (old) => [old[1], { n: 1 }, old[0]],
-    ),
-  ).toEqual([{ n: 3, x: 3 }, { n: 1 }, { n: 2, x: 2 }]);
-  expect(
-    await updated(
-      numbers.transform((all) => all.filter((n) => n > 0)),
-      [-1, 1],
-      () => [1, 2],
-    ),
-  ).toEqual([1, 2, -1]);
-  expect(await updated(z.array(seconds), [1, 1000, 2], (old) => old.slice(1))).toEqual([1000, 2]);
-  expect(
-    await updated(
-      numbers.transform((all) => all.toReversed()),
-      [1, 2],
-      (old) => [...old, 3],
-    ),
-  ).toMatch("cannot write");
-  expect(
-    await updated(
-      seconds.transform((ms) => Math.min(ms, 60_000)),
-      5,
-      () => 7000,
-    ),
-  ).toMatch("cannot write the value");
-  expect(
-    await updated(
-      z.unknown().transform((on) => on === "yes"),
-      "no",
-      () => true,
-    ),
-  ).toMatch("cannot write");
+it.each<[StandardSchema<unknown>, unknown, unknown]>([
+  [z.number().transform((n) => Math.min(n, 9)), 9, 10],
+  [seconds.transform((ms) => Math.min(ms, 60_000)), 5, 7000],
+  [z.unknown().transform((on) => on === "yes"), "no", true],
+  [z.enum(["a"]).catch("a"), "a", "b"],
+  [z.array(z.number()).transform((all) => all.toReversed()), [1, 2], [2, 1, 3]],
+])("refuses a value that would read back as another (%#)", async (schema, stored, next) => {
+  expect(await updated(schema, stored, () => next)).toMatch("would transform");
+});
+
+it("does not depend on whether a default looks like a time", async () => {
+  const schema = z.object({ n: z.number(), maxBytes: z.number().default(Math.floor(Date.now() / 1000)) });
+  expect(await updated(schema, { n: 1 }, set({ n: 2 }))).toEqual({ n: 2 });
 });
 
 it("keeps outputs that JSON cannot represent, and notices changes to them", async () => {
@@ -593,8 +471,7 @@ it("keeps outputs that JSON cannot represent, and notices changes to them", asyn
   });
   const stored = { n: 1, id: "7", tags: ["a"] };
   expect(await updated(schema, stored, set({ n: 2 }))).toEqual({ ...stored, n: 2 });
-  expect(await updated(schema, stored, set({ tags: ["b"] }))).toEqual({ ...stored, tags: ["b"] });
-  expect(await updated(schema, stored, (old) => ({ ...old, tags: old.tags.add("b") }))).toMatch("tags");
+  expect(await updated(schema, stored, (old) => ({ ...old, tags: old.tags.add("b") }))).toMatch("Set");
 });
 
 it("refuses an asynchronous schema before it writes", async () => {
@@ -603,8 +480,8 @@ it("refuses an asynchronous schema before it writes", async () => {
 });
 
 it("keeps large numbers and __proto__, with and without a schema", async () => {
-  const rest = String.raw`"id":12345678901234567891,"__proto__":{"x":1e999},"\"]":[0.10000000000000000001, "\\"]}`;
-  for (const codec of [json<object>(), json<object>(z.object({ n: z.number(), id: z.number() }))]) {
+  const rest = String.raw`"id":12345678901234567891,"__proto__":{"x":1e99},"\"]":[0.10000000000000000001, "\\"]}`;
+  for (const codec of [json<object>(), json<object>(z.object({ n: z.number(), id: z.bigint() }))]) {
     await client.put("key", `{"n":1,${rest}`);
     await client.as(codec).update("key", (old) => ({ ...old, n: 2 }));
     expect(await text()).toBe(`{"n":2,${rest}`);
@@ -627,12 +504,12 @@ it("uses the encoder of a codec that is derived from json()", async () => {
 it("decodes a large value only a few times", async () => {
   let runs = 0;
   const schema = z.record(z.string(), zodJob).refine(() => ++runs);
-  const jobs = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`job${at}`, { ...a, timeout: 0 }]));
+  const jobs = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`job${at}`, fresh]));
   expect(await updated(schema, {}, () => jobs)).toEqual(jobs);
   expect(runs).toBeLessThan(20);
 
   runs = 0;
-  const groups = group(group({ ...a, timeout: 0 }));
+  const groups = group(group(fresh));
   const nested = z.record(z.string(), z.record(z.string(), zodJob)).refine(() => ++runs);
   expect(await updated(nested, {}, () => groups)).toEqual(groups);
   expect(runs).toBeLessThan(20);
