@@ -22,6 +22,22 @@ function build(pairs: Record<string, string | Buffer>, schema?: StandardSchema<u
 }
 
 describe("the value", () => {
+  it.each([z.number().default(5), z.coerce.number().default(5), z.object({}).default({})])(
+    "has no default for a key that is stored blank (%#)",
+    (port) => {
+      expect(build({ port: "" }, z.object({ port }))).toMatch("the key is blank");
+    },
+  );
+
+  it("reads a blank value as absent or null where the schema has no default", () => {
+    const schema = z.object({ a: z.number().optional(), b: z.number().nullable().default(1) });
+    expect(build({ a: "", b: "" }, schema)).toEqual({ b: null });
+  });
+
+  it("does not take text for an object whose fields all have defaults", () => {
+    expect(build({ db: "on" }, z.object({ db: z.object({ port: z.number().default(1) }) }))).toMatch("db: ");
+  });
+
   it("has the types that the values spell", () => {
     const typed = { on: "true", port: "5432", list: '["a",1]', map: '{"a":1}', binary: Buffer.of(255) };
     const text = {
@@ -57,7 +73,7 @@ describe("the value", () => {
       }),
     ],
   ])("has the types that a schema of %s needs", (_, schema) => {
-    const pairs = { "db/password": "123456", "db/flag": "true", "db/ratio": "1.10", "db/port": "" };
+    const pairs = { "db/password": "123456", "db/flag": "true", "db/ratio": "1.10" };
     expect(build(pairs, schema)).toEqual({ db: { password: "123456", flag: "true", ratio: 1.1, port: 1 } });
   });
 
@@ -79,7 +95,7 @@ describe("the value", () => {
       limit: z.number().max(9).catch(9),
       name: z.string().default("unnamed"),
     });
-    const pairs = { pin: "1234", ratio: "1.10", size: "", ms: "2", limit: "10", name: "" };
+    const pairs = { pin: "1234", ratio: "1.10", ms: "2", limit: "10", name: "" };
     expect(build(pairs, schema)).toEqual({ pin: "1234", ratio: 1.1, size: 5, ms: 2000, limit: 9, name: "" });
   });
 
