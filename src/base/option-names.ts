@@ -1,20 +1,10 @@
 /**
- * Runtime validation of option names for callers without type checking. Without it, a misspelled option would be ignored, so a key might
- * never expire or a wait might never time out. An unknown name that resembles a valid option is an error. Any other unknown name only
- * causes one warning, because applications often pass whole configuration objects. A strict validator refuses those names too.
+ * Runtime validation of option names for callers without type checking. Without it, an unknown option would be ignored, so a key might
+ * never expire, or a dry run might delete.
  */
-
-import { adviceForOption, normalizeName, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
-import { refuseRangeOption } from "./keys/key-range.js";
 import { editDistance } from "./text/did-you-mean.js";
 
-/** The client's `log` callback. */
-type WarningLog = (entry: { readonly level: "warn"; readonly message: string }) => void;
-type GivenOptions = Readonly<Record<string, unknown>>;
-
-/**
- * The key under which a client exposes its `log` callback. It lets helpers that take a client as an argument warn about unknown options.
- */
+/** The key under which a client exposes its `log` callback to helpers that take a client as an argument. */
 export const logCallback: unique symbol = Symbol.for("litecd.toldTo") as never;
 
 /** For each option, the names that other client libraries use for it. */
@@ -29,116 +19,95 @@ const foreignNames: Readonly<Record<string, readonly string[]>> = {
   ttl: ["ttlSeconds", "leaseTtl", "expire", "expires", "expiresIn", "expiry", "EX", "ex", "maxAge"],
   lease: ["leaseId"],
   previous: ["prevKv"],
-  from: ["at"],
+  from: ["at", "rev", "revision", "startRevision"],
+  revision: ["rev"],
+  sort: ["order", "sortBy", "sortOrder", "sortTarget"],
+  keepAlive: ["autoKeepAlive"],
+  namespace: ["prefix", "keyPrefix"],
+  tls: ["ssl", "credentials"],
+  ifAbsent: ["NX", "nx", "ifNotExists"],
+  ifRevision: ["revision", "modRevision", "expectedRevision"],
   maxAttempts: ["maxRetries", "retries"],
   if: ["compare"],
   then: ["success"],
   else: ["failure"],
 };
 
-/** Maximum number of unknown names to remember, since applications can generate any number of them. */
-const namesMax = 1_000;
+/** The strings that an option of this name accepts. Another string would silently select the default. */
+const choices: ReadonlyMap<string, readonly string[]> = new Map(
+  Object.entries({
+    by: ["key", "create", "mod", "version", "value"],
+    consistency: ["linearizable", "serializable"],
+    extraKeys: ["keep", "delete"],
+    initial: ["state", "none"],
+    isolation: ["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"],
+    mode: ["mirror", "copy"],
+    onCompacted: ["resync", "throw"],
+    only: ["put", "delete"],
+    order: ["asc", "desc"],
+    overflow: ["pause", "error"],
+    retry: ["safe", "idempotent", "none"],
+    routing: ["leader-writes", "spread", "nearest", "pinned"],
+    target: ["any", "leader"],
+  }),
+);
 
-/** The names already reported to each log callback, so that an option passed to many calls causes only one warning. */
-const warnedNames = new WeakMap<WarningLog, Set<string>>();
+/** Options with which other client libraries turn a key into a range. */
+const rangeNames = /^(prefix|withPrefix|isPrefix|recursive|recurse|fromKey|all|from|to|end|rangeEnd|range_end)$/;
 
 /** The valid option names of one function. */
 export class OptionNames<T extends object> {
   private readonly call: string;
   private readonly names: ReadonlySet<string>;
-  private readonly advice: Readonly<Record<string, string>>;
-  /** Cache from an unknown name to the option that was probably meant, or undefined if there is no match. */
-  private readonly meant = new Map<string, string | undefined>();
-  private readonly writeAdvice: WriteAdvice | undefined;
-  private isStrict = false;
+  private readonly advice: ReadonlyMap<string, string>;
 
-  constructor(call: string, names: readonly string[], advice: Readonly<Record<string, string>>, write?: WriteAdvice) {
+  constructor(call: string, names: readonly string[], advice: Readonly<Record<string, string>> = {}) {
     this.call = call;
     this.names = new Set(names);
-    this.advice = advice;
-    this.writeAdvice = write;
+    this.advice = new Map(Object.entries(advice));
   }
 
   /**
-   * Returns a copy of this validator for a write method. The copy also rejects the expiry and condition options of other client libraries.
+   * Throws a TypeError for an unknown name whose value is not undefined, for a plain value as in `put(key, value, 60)`, and for any `extra`
+   * argument. `called` overrides the function name in messages when several functions share these options.
    */
-  forWrite(advice: WriteAdvice): OptionNames<T> {
-    return new OptionNames<T>(this.call, [...this.names], this.advice, advice);
-  }
-
-  /** Returns a copy of this validator that throws for every unknown name. */
-  strict(): OptionNames<T> {
-    const copy = new OptionNames<T>(this.call, [...this.names], this.advice, this.writeAdvice);
-    copy.isStrict = true;
-    return copy;
-  }
-
-  /**
-   * Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`. Also throws if an extra argument holds an expiry
-   * or a condition. Does nothing unless this validator came from `forWrite`.
-   */
-  checkArguments(options: unknown, extra: readonly unknown[] = []): void {
-    if (this.writeAdvice !== undefined) refuseStrayArguments(this.call, this.writeAdvice, [options, ...extra]);
-  }
-
-  /**
-   * Throws a TypeError for an unknown name that resembles a valid option or is unsafe to ignore. Other unknown names are reported to the
-   * log callback of `client`, if given. `called` overrides the function name in messages when several functions share these options.
-   */
-  check(options: T | undefined, client?: object, called?: string): void {
-    if (options === undefined) return;
+  check(options: T | undefined, extra: readonly unknown[] = [], called?: string): void {
+    // `keys.map(op.delete)` passes an index and the array.
+    if (typeof options === "number" && Array.isArray(extra[0])) return;
+    const call = called === undefined ? this.call : `${called}()`;
+    if (isPlainValue(options) || extra.some((argument) => argument !== undefined))
+      throw new TypeError(`${call} takes all options in one object, and no further argument: ${this.list()}`);
     for (const name in options) {
-      if (this.names.has(name)) continue;
-      this.unknown(name, options as GivenOptions, { client, call: called === undefined ? this.call : `${called}()` });
+      const value = options[name];
+      if (value === undefined || !Object.hasOwn(options, name)) continue;
+      if (!this.names.has(name))
+        throw new TypeError(
+          `${call} has no option ${JSON.stringify(name)}: ${this.advice.get(name) ?? this.hint(name)}`,
+        );
+      const allowed = typeof value === "string" ? choices.get(name) : undefined;
+      if (allowed?.includes(value as string) === false)
+        throw new TypeError(`invalid ${name} ${JSON.stringify(value)} for ${call}: use one of ${allowed.join(", ")}`);
     }
   }
 
-  /**
-   * Like `check`, for a function that takes a key or a range. Also throws for an option, such as `prefix`, that should be part of the range
-   * argument.
-   */
-  checkWithRange(range: unknown, options: T | undefined, client?: object, called?: string): void {
-    if (options === undefined) return;
-    for (const name in options) {
-      if (this.names.has(name)) continue;
-      const call = called === undefined ? this.call : `${called}()`;
-      refuseRangeOption(call, range, [name, (options as GivenOptions)[name]]);
-      this.unknown(name, options as GivenOptions, { client, call });
-    }
+  private hint(name: string): string {
+    const meant = [...this.names].find((known) => foreignNames[known]?.includes(name) || isSimilarName(name, known));
+    if (meant !== undefined) return `did you mean ${meant}?`;
+    if (!rangeNames.test(name)) return this.list();
+    return 'to select several keys, pass a range such as { prefix: "a/" } or { from, to } in place of the key';
   }
 
-  private unknown(
-    name: string,
-    options: GivenOptions,
-    { client, call }: { readonly client: object | undefined; readonly call: string },
-  ): void {
-    if (options[name] === undefined || !Object.hasOwn(options, name)) return;
-    const shown = `${call} has no option ${JSON.stringify(name)}`;
-    const advice = Object.hasOwn(this.advice, name) ? this.advice[name] : undefined;
-    if (advice !== undefined && options[name] !== false) throw new TypeError(`${shown}: ${advice}`);
-    const meant = this.intendedOption(name);
-    // If the correct option is also set, assume that the unknown option is meant for other code.
-    if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
-    const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
-    if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
-    if (this.isStrict) throw new TypeError(`${shown}: its options are ${[...this.names].join(", ")}`);
-    const log = client === undefined ? undefined : (Reflect.get(client, logCallback) as WarningLog | undefined);
-    if (log !== undefined) warnOnce(log, name, `${shown}: ignoring it`);
-  }
-
-  private intendedOption(name: string): string | undefined {
-    if (this.meant.has(name)) return this.meant.get(name);
-    const meant = [...this.names].find(
-      (known) => foreignNames[known]?.includes(name) === true || isSimilarName(name, known),
-    );
-    if (this.meant.size < namesMax) this.meant.set(name, meant);
-    return meant;
+  private list(): string {
+    return this.names.size === 0 ? "it has no options" : `its options are ${[...this.names].join(", ")}`;
   }
 }
 
+/** For a function without options. */
+export const noOptions: OptionNames<object> = new OptionNames("the call", []);
+
 /**
  * Declares the option names of a function whose options type is `T`. Omitting a key of `T`, or listing any other name, is a compile error.
- * `advice` maps unsupported names that would be dangerous to ignore to hints on what to use instead.
+ * `advice` maps unsupported names to hints on what to use instead.
  */
 export function optionNames<T extends object>() {
   return <const Names extends readonly (keyof T & string)[]>(
@@ -149,19 +118,21 @@ export function optionNames<T extends object>() {
   ): OptionNames<T> => new OptionNames<T>(call, names, advice);
 }
 
-function warnOnce(log: WarningLog, name: string, message: string): void {
-  const before = warnedNames.get(log) ?? new Set();
-  warnedNames.set(log, before);
-  if (before.has(name) || before.size >= namesMax) return;
-  before.add(name);
-  log({ level: "warn", message });
+/** A falsy value does not count, since it results from an expression like `isTemporary && { ttl }`. */
+function isPlainValue(given: unknown): boolean {
+  if (typeof given !== "object" || given === null) return Boolean(given);
+  return Object.prototype.toString.call(given) !== "[object Object]" || "revoke" in given;
 }
 
 /** Whether the names differ only in case, separators or an "ms" suffix, or by one typo: a missing, extra, wrong or transposed letter. */
 function isSimilarName(name: string, known: string): boolean {
-  const [one, other] = [normalizeName(name), normalizeName(known)];
+  const [one, other] = [normalize(name), normalize(known)];
   if (one === other || `${one}ms` === other) return true;
   // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.
   if (one[0] !== other[0] || Math.min(one.length, other.length) < 4) return false;
   return editDistance(one, other, 1) <= 1;
+}
+
+function normalize(name: string): string {
+  return name.replace(/[-_]/g, "").toLowerCase();
 }

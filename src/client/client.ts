@@ -1,8 +1,6 @@
 /** Contains `createClient`, which assembles a client from its components, and the code that closes a client. */
 
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
-import { logCallback } from "../base/option-names.js";
-import { silent } from "../base/warnings.js";
 import type { AuthAdmin, Cluster, Maintenance } from "./admin/admin-types.js";
 import { AuthCalls } from "./admin/auth.js";
 import { ClusterCalls, type ClusterInfo, MemberSync } from "./admin/cluster.js";
@@ -27,7 +25,7 @@ import { ClientLeases } from "./lease/leases.js";
 import { Renewals } from "./lease/renewals.js";
 import { SpareLeases } from "./lease/spare-leases.js";
 import type { Leases } from "./lease/types.js";
-import { knownClientOptions, knownPlainCallOptions } from "./option-names.js";
+import { known, knownClientOptions, knownPlainCalls } from "./option-names.js";
 import { type ClientOptions, endpointDefault, type PasswordAuth, resolveSettings, type TokenAuth } from "./options.js";
 import { rawClient } from "./raw/raw.js";
 import type { RawClient } from "./raw/raw-types.js";
@@ -70,15 +68,13 @@ function validateOptions(given: ClientOptions | undefined): ClientOptions {
     throw new TypeError(`createClient() expects { endpoints, … }, not ${describeType(given)}; ${advice}`);
   }
   const options = expandBundle(given);
-  const { tls, auth, retry, keepAlive, log = silent } = options;
-  knownClientOptions.client.check(options, { [logCallback]: log });
-  knownClientOptions.tls.check(tls, { [logCallback]: log });
-  if (typeof retry === "number")
-    log({ level: "warn", message: "retry must be an object such as { maxAttempts: 3 }: ignoring it" });
-  knownClientOptions.retry.check(retry, { [logCallback]: log });
-  if (keepAlive !== false) knownClientOptions.keepAlive.check(keepAlive, { [logCallback]: log });
+  const { tls, auth, retry, keepAlive } = options;
+  knownClientOptions.client.check(options);
+  knownClientOptions.tls.check(tls);
+  knownClientOptions.retry.check(retry);
+  if (keepAlive !== false) knownClientOptions.keepAlive.check(keepAlive);
   if (auth === undefined) return options;
-  knownClientOptions.auth.check(auth as PasswordAuth & TokenAuth, { [logCallback]: log });
+  knownClientOptions.auth.check(auth as PasswordAuth & TokenAuth);
   if (!("username" in auth) && !("token" in auth))
     throw new TypeError("auth must be { username, password } or { token }");
   return options;
@@ -137,7 +133,7 @@ class CheckedCalls extends Calls {
   }
 
   private check(method: Pick<Method<never, unknown>, "called">, options: CallOptions | undefined): void {
-    knownPlainCallOptions.check(options, { [logCallback]: this.context.settings.log }, method.called);
+    (knownPlainCalls[method.called ?? ""] ?? known.call).check(options, [], method.called);
   }
 }
 
@@ -189,6 +185,7 @@ class Client extends KvView<string> implements EtcdClient {
   }
 
   status(options: { readonly signal?: AbortSignal | undefined } = {}): AsyncIterableIterator<StatusEvent> {
+    known.status.check(options);
     return this.calls.context.statusPublisher.subscribe(options.signal);
   }
 

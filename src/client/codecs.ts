@@ -123,7 +123,7 @@ const transactions = new WeakMap<object, JsonTransaction>();
 /** One function for each schema, by which a transaction recognizes it. */
 const validators = new WeakMap<object, Validate>();
 
-const knownJsonOptions = optionNames<JsonOptions>()("json()", ["validateWrites"]).strict();
+const knownJsonOptions = optionNames<JsonOptions>()("json()", ["validateWrites"]);
 
 /** Returns a codec for JSON text that validates decoded values and, with `validateWrites`, encoded values too. */
 export function json<T, Input = never>(schema: StandardSchema<T, Input>, options: JsonOptions): Codec<T, Input>;

@@ -16,7 +16,6 @@ import type {
   Span,
   UpdateOptions,
 } from "./kv/read-write-types.js";
-import { putsIn } from "./kv/txn-puts.js";
 import type { Op, OpDeleteOptions, OpGetOptions, OpPutOptions, TxnSpec } from "./kv/txn-types.js";
 import type { Leases } from "./lease/types.js";
 import type { ClientOptions, PasswordAuth, TokenAuth } from "./options.js";
@@ -34,29 +33,17 @@ const edge = [...read, "by", "keysOnly"] as const;
 const put = [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"] as const;
 const watch = [...call, "previous", "only", "progress", "highWaterMark", "overflow", "maxDisconnectedMs"] as const;
 
-/** The hint for methods that have no `ttl` option. Silently ignoring `ttl` would store a key that never expires. */
+/** The hint for methods that have no `ttl` option. */
 const noTtl = { ttl: "grant a lease with keepAlive: false and pass it as { lease }" };
 
-/**
- * Hints for fields of etcd's PutRequest that the SDK does not accept as options. Silently ignoring `ignoreLease` would remove the key's
- * lease, and ignoring `ignoreValue` would overwrite its value.
- */
+/** Hints for fields of etcd's PutRequest that the SDK does not accept as options. */
 const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
-
-const withTtl = "to set an expiry, pass { ttl } in seconds";
-const withBinding = "to set an expiry, pass a lease as the second argument";
-const withIfRevision = "for a conditional write, pass { ifRevision } or use txn()";
-const withCompare = "for a conditional write, add a comparison such as cmp.absent(key) to the transaction's `if`";
-const withTtlOnPut = "to set an expiry, pass { ttl } in seconds to op.put()";
-
-const txnSpec = optionNames<TxnSpec<readonly Op[], readonly Op[]>>()("txn()", ["if", "then", "else"]);
-const txnOptions = optionNames<CallOptions>()("txn()", call);
 
 /** Option validators, by method. */
 export const known = {
   call: optionNames<CallOptions>()("the call", call),
   get: optionNames<ReadOptions>()("get()", read),
-  getMany: optionNames<ReadOptions>()("getMany()", read).strict(),
+  getMany: optionNames<ReadOptions>()("getMany()", read),
   list: optionNames<ListOptions>()("list()", [...read, "limit", "sort", "keysOnly", "modRevision", "createRevision"]),
   sort: optionNames<Sort>()("sort", ["by", "order"]),
   span: optionNames<Span>()("a revision range", ["min", "max"]),
@@ -64,42 +51,23 @@ export const known = {
   first: optionNames<EdgeOptions>()("first()", edge),
   last: optionNames<EdgeOptions>()("last()", edge),
   count: optionNames<ReadOptions>()("count()", read),
-  put: optionNames<PutOptions>()("put()", put, etcdPut).forWrite({
-    expiry: withTtl,
-    condition: "for a conditional write, pass { ifAbsent: true } or { ifRevision }, or use txn()",
+  put: optionNames<PutOptions>()("put()", put, etcdPut),
+  tryPut: optionNames<PutOptions>()("tryPut()", put, etcdPut),
+  bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl),
+  delete: optionNames<DeleteOptions>()("delete()", [...call, "ifRevision", "previous"], {
+    dryRun: "to see what it would delete, call count() or list()",
+    limit: "it deletes every key in the range",
   }),
-  tryPut: optionNames<PutOptions>()("tryPut()", put, etcdPut)
-    .forWrite({ expiry: withTtl, condition: "pass { ifAbsent: true } or { ifRevision }, or use txn()" })
-    .strict(),
-  bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl).forWrite({
-    expiry: withBinding,
-    condition: withIfRevision,
-  }),
-  delete: optionNames<DeleteOptions>()("delete()", [...call, "ifRevision", "previous"]).forWrite({
-    condition: withIfRevision,
-  }),
-  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease", "ttl"]).forWrite({
-    expiry: withTtl,
-    condition: "for a conditional write, return undefined from the callback to leave the key unchanged",
-  }),
+  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease", "ttl"]),
   increment: optionNames<IncrementOptions>()("increment()", [...bounds, "maxAttempts", "ttl"], {
     retry: "an increment is retried only if it was certainly not applied",
-  })
-    .forWrite({ expiry: withTtl, condition: "for a conditional write, use update()" })
-    .strict(),
+  }),
   watch: optionNames<WatchOptions>()("watch()", [...watch, "from"]),
   rawWatch: optionNames<RawWatchOptions>()("raw.watch()", [...call, "maxDisconnectedMs"]),
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),
+  status: optionNames<Last<EtcdClient["status"]>>()("status()", ["signal"]),
   history: optionNames<HistoryOptions>()("history()", bounds),
-  /**
-   * The validators for a transaction that has no puts, or that already sets an expiry on a put. In these two cases, a misplaced expiry
-   * option such as `ttl` is harmless. All other transactions use `txnWithoutExpiry`, which rejects the misplaced option.
-   */
-  txn: { spec: txnSpec.forWrite({ condition: withCompare }), options: txnOptions.forWrite({ condition: withCompare }) },
-  txnWithoutExpiry: {
-    spec: txnSpec.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
-    options: txnOptions.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
-  },
+  txnSpec: optionNames<TxnSpec<readonly Op[], readonly Op[]>>()("txn()", ["if", "then", "else"]),
   opGet: optionNames<OpGetOptions>()(
     "op.get()",
     [
@@ -115,24 +83,10 @@ export const known = {
     ],
     { at: "pass revision: await client.revisionAt(time)" },
   ),
-  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"], etcdPut).forWrite({
-    expiry: withTtl,
-    condition: withCompare,
-  }),
-  opBind: optionNames<Pick<OpPutOptions, "previous">>()("op.bind()", ["previous"], noTtl).forWrite({
-    expiry: withBinding,
-    condition: withCompare,
-  }),
-  opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]).forWrite({ condition: withCompare }),
+  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"], etcdPut),
+  opBind: optionNames<Pick<OpPutOptions, "previous">>()("op.bind()", ["previous"], noTtl),
+  opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]),
 };
-
-/** Returns the option validators that apply to this transaction. */
-export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
-  // The spec has not been validated yet, so `then` may be missing or misspelled.
-  const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
-  const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
-  return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
-}
 
 /** Validators for the options of `createClient` and their nested objects. */
 export const knownClientOptions = {
@@ -165,29 +119,12 @@ export const knownClientOptions = {
   retry: optionNames<NonNullable<ClientOptions["retry"]>>()("retry", ["maxAttempts", "baseMs", "maxMs"]),
 };
 
-/** The combined options of the methods that map to a single RPC: cluster, auth, lease, maintenance and raw calls. */
-type PlainOptions = CallOptions &
-  Last<Leases["grant"]> &
-  Last<Leases["timeToLive"]> &
-  Last<Cluster["members"]> &
-  Last<Maintenance["hashKv"]> &
-  Last<EtcdClient["compact"]> &
-  SnapshotOptions;
-export const knownPlainCallOptions = optionNames<PlainOptions>()("the call", [
-  ...call,
-  "id",
-  "keepAlive",
-  "keys",
-  "consistency",
-  "revision",
-  "physical",
-  "onProgress",
-]);
-
-/**
- * Drops the `lease` option if it equals the `lease` argument of `bind`. The two are equal when an application passes its `put` options to
- * `bind`.
- */
-export function withoutLease<T extends object>(options: T, lease: unknown): T {
-  return Reflect.get(Object(options), "lease") === lease ? { ...options, lease: undefined } : options;
-}
+/** Validators for the methods that map to a single RPC, and have more options than {@link known.call}. */
+export const knownPlainCalls: Readonly<Record<string, typeof known.call>> = {
+  "leases.grant": optionNames<Last<Leases["grant"]>>()("", [...call, "id", "keepAlive"]),
+  "leases.timeToLive": optionNames<Last<Leases["timeToLive"]>>()("", [...call, "keys"]),
+  "cluster.members": optionNames<Last<Cluster["members"]>>()("", [...call, "consistency"]),
+  "maintenance.hashKv": optionNames<Last<Maintenance["hashKv"]>>()("", [...call, "revision"]),
+  "maintenance.snapshot": optionNames<SnapshotOptions>()("", [...call, "onProgress"]),
+  compact: optionNames<Last<EtcdClient["compact"]>>()("", [...call, "physical"]),
+};

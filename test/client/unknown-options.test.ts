@@ -1,4 +1,4 @@
-/** Unknown options from untyped callers: a likely misspelling is rejected, and any other name is logged once. */
+/** Unknown options from untyped callers: all are rejected, with a hint. */
 import { inspect } from "node:util";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -21,11 +21,9 @@ import { StoreTransport } from "../support/clients/store-transport.js";
 
 let transport: StoreTransport;
 let client: EtcdClient;
-let logged: string[];
 beforeEach(() => {
-  logged = [];
   transport = new StoreTransport();
-  client = createClient({ endpoints: "store", transport, log: ({ message }) => logged.push(message) });
+  client = createClient({ endpoints: "store", transport });
 });
 afterEach(() => client.close());
 
@@ -45,6 +43,14 @@ const misspelt: readonly [string, string, (options: never) => unknown][] = [
   ["ifRevison", "ifRevision", (options) => client.bind("a", "none", options)],
   ["prevKv", "previous", (options) => client.delete("a", options)],
   ["retries", "maxAttempts", (options) => client.update("a", () => "1", options)],
+  ["revision", "from", (options) => client.watch("a", options)],
+  ["startRevision", "from", (options) => client.watch("a", options)],
+  ["rev", "revision", (options) => client.get("a", options)],
+  ["order", "sort", (options) => client.list(all, options)],
+  ["autoKeepAlive", "keepAlive", (options) => client.leases.grant(5, options)],
+  ["prefix", "namespace", (options) => createClient(withOthers(options, { endpoints: "store" }))],
+  ["range_end", "rangeEnd", (options) => client.raw.kv.range(options)],
+  ["start_revision", "startRevision", (options) => client.raw.watch(options)],
   ["form", "from", (options) => client.watch("a", options)],
   ["onCompactd", "onCompacted", (options) => client.follow("a", options)],
   ["singal", "signal", (options) => client.history("a", options)],
@@ -91,18 +97,20 @@ describe("an unknown option", () => {
     expect(transport.requests).toEqual([]);
   });
 
-  it("is logged once and ignored if it looks like unrelated application config", async () => {
-    const config = { port: 80, lock: true, region: "north", host: "0.0.0.0", hosts: undefined };
-    for (let times = 0; times < 3; times++) {
-      await client.put("a", "1", untyped(config));
-      await client.list(all, untyped(config));
-      await stm(client, (tx) => tx.get("a"), untyped(config));
-    }
-    const names = ["port", "lock", "region", "host"];
-    expect(logged).toEqual(names.map((name) => `put() has no option "${name}": ignoring it`));
-    const whole = { ...config, endpoints: "store", transport, timeout: 5, timeoutMs: 5_000 };
-    await createClient(untyped({ ...whole, log: ({ message }: { message: string }) => logged.push(message) })).close();
-    expect(logged.at(-1)).toBe('createClient() has no option "timeout": ignoring it');
+  it.each(misspelt)("is rejected also if it resembles no option (%#)", async (_name, _right, call) => {
+    await expect((async () => call(untyped({ region: "north" })))()).rejects.toThrow('"region": its options are ');
+    expect(transport.requests).toEqual([]);
+  });
+
+  it.each<[string, () => unknown]>([
+    ["call count() or list()", () => client.delete(all, untyped({ dryRun: true }))],
+    ['no option "physical"', () => client.leases.grant(5, untyped({ physical: true }))],
+    ['no option "consistency"', () => client.maintenance.status(untyped({ consistency: "serializable" }))],
+    ["in one object", () => client.watch("a", untyped(Boolean))],
+    ["in one object", () => client.list(all, untyped(10))],
+  ])("is reported as: %s", async (message, call) => {
+    await expect(async () => call()).rejects.toThrow(message);
+    expect(transport.requests).toEqual([]);
   });
 
   it("is reported with the name of the function that was called", async () => {
@@ -211,11 +219,6 @@ describe("an expiry or condition in the style of another client library", () => 
     expect(transport.requests).toEqual([]);
   });
 
-  it("is not inferred from the fields of a key-value pair or from request flags that are false", () => {
-    const fields = { createRevision: 2n, modRevision: 3n, version: 2, ignoreLease: false, ignoreValue: false };
-    expect(op.put("a", "1", untyped(fields))).toMatchObject({ kind: "put" });
-  });
-
   it("is rejected in a transaction's operations and in a raw request", async () => {
     const calls: readonly Write[] = [
       (others) => client.txn(withOthers({ then: [op.put("a", "1")] }, others)),
@@ -235,22 +238,9 @@ describe("an expiry or condition in the style of another client library", () => 
     );
   });
 
-  it("is not inferred from arguments that would have no effect", async () => {
-    const config = {
-      cacheTtl: 5,
-      iface: "eth0",
-      version: 2,
-      revision: "9fceb02",
-      NX: false,
-      ttlMs: 0,
-      overwrite: true,
-    };
-    for (const options of [config, false, 0, { ifAbsent: true, NX: true }]) {
-      await client.delete("a", untyped({ ttl: 60 }));
-      await client.put("a", "1", untyped(options));
-    }
-    await client.put("a", "2", untyped(await client.get("a")));
-    await client.txn({ then: ["a", "b"].map<Op>(untyped(op.delete)) }, untyped({ ttl: 60 }));
+  it("is not inferred from undefined options, a falsy argument, or the arguments of map", async () => {
+    for (const options of [{ NX: undefined }, false, 0]) await client.put("a", "1", untyped(options));
+    await client.txn({ then: ["a", "b"].map<Op>(untyped(op.delete)) });
     expect(await client.count(all)).toBe(0);
   });
 });
@@ -269,6 +259,15 @@ describe("a mistaken argument", () => {
 });
 
 describe("a client", () => {
+  it("with the tls option accepts no plaintext endpoint", async () => {
+    const plain = "http://127.0.0.1:1";
+    expect(() => createClient({ endpoints: ["127.0.0.1:1", plain], tls: {} })).toThrow("use https://, or remove tls");
+    await using secure = createClient({ endpoints: "store", transport, tls: {} });
+    expect(() => secure.setEndpoints(plain)).toThrow(TypeError);
+    await expect(secure.get("a", { target: { endpoint: plain } })).rejects.toThrow("plaintext");
+    expect(transport.requests).toEqual([]);
+  });
+
   it("uses 127.0.0.1:2379 if it is created without arguments", async () => {
     const local = createClient();
     expect(local.endpoints).toEqual(createClient({ endpoints: "127.0.0.1:2379" }).endpoints);

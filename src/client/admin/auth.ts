@@ -2,8 +2,8 @@
 
 import { isUtf8 } from "node:buffer";
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
-import { refuseRangeOptions } from "../../base/keys/key-range.js";
 import { isOpenEnd, keyText } from "../../base/keys/keys.js";
+import { optionNames } from "../../base/option-names.js";
 import { type Bytes, type Key, sameBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import { authMethods } from "../calls/rpc-table.js";
@@ -14,6 +14,7 @@ import { copyBytes } from "../kv/convert.js";
 import { type KeyRange, type WireRange, wireRange } from "../ranges.js";
 import type { AuthAdmin, AuthStatus, Permission, Role, RoleAdmin, User, UserAdmin, UserLogin } from "./admin-types.js";
 
+const knownPermission = optionNames<Permission>()("a permission", ["kind", "range"]);
 const kinds = {
   read: Permission_Type.READ,
   write: Permission_Type.WRITE,
@@ -124,19 +125,15 @@ class RoleCalls implements RoleAdmin {
 
   async grant(name: string, permissions: Permission | readonly Permission[], options: CallOptions = {}): Promise<void> {
     // Convert all permissions first, so that none is granted if any is invalid.
-    const perms = [permissions].flat().map(({ kind, range, ...others }) => {
-      refuseRangeOptions("a permission", range, others);
-      refuseRangeOptions("roles.grant()", range, options);
-      return { permType: kinds[kind], ...wireRange(range) };
+    const perms = [permissions].flat().map((permission) => {
+      knownPermission.check(permission);
+      return { permType: kinds[permission.kind], ...wireRange(permission.range) };
     });
     for (const perm of perms) await this.calls.unary(authMethods.roleGrantPermission, { name, perm }, options);
   }
 
   async revoke(name: string, ranges: KeyRange | readonly KeyRange[], options: CallOptions = {}): Promise<void> {
-    const requests = toRangeList(ranges).map((range) => {
-      refuseRangeOptions("roles.revoke()", range, options);
-      return { role: name, ...wireRange(range) };
-    });
+    const requests = toRangeList(ranges).map((range) => ({ role: name, ...wireRange(range) }));
     for (const request of requests) await this.calls.unary(authMethods.roleRevokePermission, request, options);
   }
 }

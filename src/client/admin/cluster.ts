@@ -138,11 +138,12 @@ export class MemberSync {
    * unreachable or belongs to another cluster.
    */
   async sync(options: CallOptions = {}): Promise<void> {
-    const { endpoints } = this.calls.context;
+    const { endpoints, settings } = this.calls.context;
     const { members } = await this.calls.unary(memberListAs.sync, { linearizable: true }, options);
     // A member that has not started has no name and no URLs yet.
     const startedVoters = members.filter(({ isLearner, name }) => !isLearner && name !== "");
-    const urls = [...new Set(startedVoters.flatMap(({ clientURLs }) => clientURLs))];
+    const isUsable = (url: string): boolean => settings.tls === undefined || !url.startsWith("http:");
+    const urls = [...new Set(startedVoters.flatMap(({ clientURLs }) => clientURLs.filter(isUsable)))];
     const current = endpoints.names();
     if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
     const failures = await this.unreachable(urls);

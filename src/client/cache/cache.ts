@@ -3,9 +3,9 @@ import { onAbort } from "../../base/async/abort.js";
 import { AsyncQueue } from "../../base/async/async-queue.js";
 import { after } from "../../base/async/timers.js";
 import { toError } from "../../base/error-values.js";
-import { rangeInterval, refuseRangeOptions } from "../../base/keys/key-range.js";
+import { rangeInterval } from "../../base/keys/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys/keys.js";
-import { optionNames } from "../../base/option-names.js";
+import { noOptions, optionNames } from "../../base/option-names.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
 import {
   EtcdError,
@@ -52,7 +52,7 @@ const grpc = { cancelled: 1, deadlineExceeded: 4 } as const;
  * "CacheFull".
  */
 export async function createCache<V>(kv: Kv<V>, range: KeyRange, options: CacheOptions<V> = {}): Promise<Cache<V>> {
-  knownOptions.create.checkWithRange(range, options as CacheOptions, kv);
+  knownOptions.create.check(options as CacheOptions);
   const cache = new RangeCache(kv, validateRange(range), options);
   await cache.begin();
   return cache;
@@ -114,46 +114,46 @@ class RangeCache<V> implements Cache<V> {
   }
 
   async get(key: Key, options: CacheReadOptions = {}): Promise<KeyValue<V> | undefined> {
-    knownOptions.read.checkWithRange(key, options, this.kv);
+    knownOptions.read.check(options);
     this.checkedKey(key);
     await this.ensureFresh(options);
     return this.peek(key);
   }
 
   async list(range: KeyRange = this.range, options: CacheReadOptions = {}): Promise<CacheList<V>> {
-    knownOptions.read.checkWithRange(range, options, this.kv);
+    knownOptions.read.check(options);
     this.checkedRange(range);
     await this.ensureFresh(options);
     return this.peekList(range);
   }
 
   peek(key: Key, unexpectedOptions?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("cache.peek()", key, unexpectedOptions);
+    noOptions.check(unexpectedOptions, [], "cache.peek");
     this.checkOpen();
     return this.feed.content.get(this.checkedKey(key));
   }
 
   lastGood(key: Key, unexpectedOptions?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("cache.lastGood()", key, unexpectedOptions);
+    noOptions.check(unexpectedOptions, [], "cache.lastGood");
     this.checkOpen();
     return this.feed.content.lastGood(this.checkedKey(key));
   }
 
   peekList(range: KeyRange = this.range, unexpectedOptions?: object): CacheList<V> {
-    refuseRangeOptions("cache.peekList()", range, unexpectedOptions);
+    noOptions.check(unexpectedOptions, [], "cache.peekList");
     this.checkOpen();
     const { content } = this.feed;
     return withJson({ revision: content.revision, kvs: content.list(this.checkedRange(range)) });
   }
 
   watch(range: KeyRange = this.range, options: CacheWatchOptions = {}): AsyncIterable<CacheBatch<V>> {
-    knownOptions.watch.checkWithRange(range, options, this.kv);
+    knownOptions.watch.check(options);
     this.checkedRange(range);
     return { [Symbol.asyncIterator]: () => this.changes(range, options) };
   }
 
   async catchUp(options: Omit<CacheReadOptions, "consistency" | "minRevision"> = {}): Promise<bigint> {
-    knownOptions.read.check(options, this.kv);
+    knownOptions.read.check(options);
     this.checkOpen();
     // The server may have served the in-flight read before this call began, so wait for the next read.
     this.next ??= this.queueRevisionRead(this.inFlightRead);

@@ -72,8 +72,8 @@ const knownOptions = {
     "bytesMax",
     "timeoutMs",
     "signal",
-  ]).strict(),
-  changes: optionNames<ConfigChangesOptions>()("config.changes()", ["initial", "signal"]).strict(),
+  ]),
+  changes: optionNames<ConfigChangesOptions>()("config.changes()", ["initial", "signal"]),
 };
 
 /**
@@ -147,7 +147,6 @@ class LiveConfig<T> implements Config<T> {
   changes(options: ConfigChangesOptions = {}): AsyncIterableIterator<T> {
     knownOptions.changes.check(options);
     const { initial = "none", signal } = options;
-    if (initial !== "state" && initial !== "none") throw new TypeError('initial must be "state" or "none"');
     let unlisten: (() => void) | undefined;
     const queue = new AsyncQueue<{ readonly value: T }>(1, () => {
       this.#queues.delete(queue);

@@ -9,7 +9,7 @@ import { throwIfAborted } from "../../base/stack-traces.js";
 import { cmp, formatId, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
 import { acquire, Claim } from "./claim.js";
 import type { LockOptions, Name } from "./types.js";
-import { allUnder, checkWaitOptions, keyToString, keyUnder, type Patience, textView, WaitScope } from "./wait-scope.js";
+import { allUnder, keyToString, keyUnder, knownWaitOptions, type Patience, textView, WaitScope } from "./wait-scope.js";
 
 /** A party that has entered the barrier. Disposing it leaves the barrier without waiting for the others. */
 export interface Entered extends AsyncDisposable {
@@ -134,7 +134,7 @@ class Party implements Entered {
     const { client, name } = this.settings;
     await this.claim.release();
     const range = allUnder(keyUnder(name, "waiters"));
-    checkWaitOptions(options, this.settings.client);
+    knownWaitOptions.check(options);
     const scope = new WaitScope(`barrier ${keyToString(name)}`, options);
     try {
       for (;;) {

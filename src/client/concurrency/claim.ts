@@ -30,7 +30,7 @@ import {
   type UnlockLocal,
 } from "./lease-session.js";
 import type { Held, LockOptions } from "./types.js";
-import { checkLockOptions, keyToString, WaitScope } from "./wait-scope.js";
+import { keyToString, knownLockOptions, WaitScope } from "./wait-scope.js";
 
 /** Describes what to acquire, and how. */
 export interface ClaimSpec<C extends Claim> {
@@ -68,7 +68,7 @@ export interface ClaimSpec<C extends Claim> {
  * includes both failures.
  */
 export async function acquire<C extends Claim>(client: Kv, spec: ClaimSpec<C>, options: LockOptions): Promise<C> {
-  checkLockOptions(options, client);
+  knownLockOptions.check(options);
   const scope = new WaitScope(spec.what, options);
   try {
     let session = await (spec.onOutage === "wait" ? awaitSession : openSession)(client, options, scope);

@@ -27,14 +27,10 @@ export interface SessionOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
-  expiry: "to set an expiry, pass { ttl } in seconds",
-  condition: "sessions do not support conditions",
-});
+const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]);
 
 /** Creates a lease that several locks, semaphore permits or election campaigns can share. Disposing the lease releases all of them. */
 export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
-  optionsChecker.checkArguments(options);
   optionsChecker.check(options);
   const { leaseId, ttl = ttlDefault, ...call } = options;
   const { leases } = getViewInternals<Leases>(client);

@@ -13,15 +13,7 @@ import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from
 import { openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
 import { type WaitQueue, waitInQueue } from "./wait-queue.js";
-import {
-  allUnder,
-  checkLockArguments,
-  checkLockOptions,
-  keyToString,
-  keyUnder,
-  textView,
-  WaitScope,
-} from "./wait-scope.js";
+import { allUnder, keyToString, keyUnder, knownLockOptions, textView, WaitScope } from "./wait-scope.js";
 
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
 export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
@@ -37,7 +29,7 @@ export function claimLock(kv: Kv, name: Name, options: LockOptions): Promise<Cla
 export async function tryLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held | undefined> {
   const kv = textView(client);
   const spec = lockSpec(kv, name);
-  checkLockOptions(options, client);
+  knownLockOptions.check(options);
   const scope = new WaitScope(spec.what, options);
   try {
     // Check for a holder first, to avoid granting a lease for nothing. A read is cheaper than a grant. Skip the check if the caller
@@ -103,8 +95,8 @@ export async function withLock<T>(
   work: (held: Held, signal: AbortSignal) => Promise<T>,
   options: WithLockOptions = {},
 ): Promise<T> {
-  checkLockArguments(options);
   const { workTimeoutMs, ...waiting } = options;
+  knownLockOptions.check(workTimeoutMs === undefined ? options : waiting);
   const held = await lock(client, name, waiting);
   const { signal } = options;
   const scope = new WaitScope(`work under lock ${keyToString(name)}`, { signal, timeoutMs: workTimeoutMs });
@@ -149,15 +141,23 @@ function lockLostError({ signal }: Held): LockLostError | undefined {
   return reason instanceof LockLostError && reason.reason !== "released" ? reason : undefined;
 }
 
-/** Acquires a shared lock. Waits until no writer is ahead in the queue. */
+/** Acquires a shared lock. Waits until only readers are ahead in the queue, so it also excludes a `lock` of the same name. */
 export function readLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  const layout = { part: "read/", ahead: allUnder(keyUnder(name, "write")), permits: 1 };
-  return acquireWithOwnKey(client, { what: `read lock ${keyToString(name)}`, name, ...layout }, options);
+  // "0" follows "/", so these ranges hold every key of the queue outside `read/`.
+  const ahead = [
+    { ...allUnder(name), to: keyUnder(name, "read/") },
+    { ...allUnder(name), from: keyUnder(name, "read0") },
+  ];
+  return acquireWithOwnKey(
+    client,
+    { what: `read lock ${keyToString(name)}`, name, part: "read/", ahead, permits: 1 },
+    options,
+  );
 }
 
 /** Acquires an exclusive lock. Waits until no reader or writer is ahead in the queue. */
 export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  const layout = { part: "write/", ahead: allUnder(name), permits: 1 };
+  const layout = { part: "write/", ahead: [allUnder(name)], permits: 1 };
   return acquireWithOwnKey(client, { what: `write lock ${keyToString(name)}`, name, ...layout }, options);
 }
 
@@ -170,8 +170,15 @@ export function semaphore(client: Kv<unknown>, name: Name, permits: number, opti
   if (!Number.isSafeInteger(permits) || permits < 1) {
     return Promise.reject(new RangeError(`a semaphore's permit count must be a positive integer, got ${permits}`));
   }
-  const layout = { part: "", ahead: allUnder(name), permits };
+  const layout = { part: "", ahead: [allUnder(name)], permits };
   return acquireWithOwnKey(client, { what: `semaphore ${keyToString(name)}`, name, ...layout }, options);
+}
+
+interface OwnKeyLayout extends Pick<WaitQueue, "permits"> {
+  readonly what: string;
+  readonly name: Name;
+  readonly part: string;
+  readonly ahead: readonly WaitQueue["ahead"][];
 }
 
 /**
@@ -180,7 +187,7 @@ export function semaphore(client: Kv<unknown>, name: Name, permits: number, opti
  */
 function acquireWithOwnKey(
   view: Kv<unknown>,
-  { what, name, part, ...queue }: { readonly what: string; readonly name: Name; readonly part: string } & WaitQueue,
+  { what, name, part, ahead, permits }: OwnKeyLayout,
   options: LockOptions,
 ): Promise<Held> {
   const client = textView(view);
@@ -189,7 +196,10 @@ function acquireWithOwnKey(
     client,
     {
       what,
-      wait: (claim, scope) => waitInQueue(client, claim, queue, scope),
+      wait: async (claim, scope) => {
+        // No key can get ahead later, so the ranges can be awaited one after another.
+        for (const range of ahead) await waitInQueue(client, claim, { ahead: range, permits }, scope);
+      },
       value: "",
       keyed: "claim",
       onOutage: "requeue",

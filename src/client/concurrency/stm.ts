@@ -4,9 +4,9 @@
  */
 
 import { conflictBackoffMs } from "../../base/async/timers.js";
-import { rangeInterval, refuseRangeOptions } from "../../base/keys/key-range.js";
+import { rangeInterval } from "../../base/keys/key-range.js";
 import { contains, keyText } from "../../base/keys/keys.js";
-import { optionNames } from "../../base/option-names.js";
+import { noOptions, optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import {
   type Bytes,
@@ -31,20 +31,10 @@ import {
 import { keyIdentity, keyToString, type Patience, WaitScope } from "./wait-scope.js";
 
 const attemptsMaxDefault = 100;
-const condition = "for a conditional write, read the key in the transaction and decide whether to write it";
-const stmOptionsChecker = optionNames<StmOptions>()("stm()", [
-  "signal",
-  "timeoutMs",
-  "isolation",
-  "maxAttempts",
-]).forWrite({
-  expiry: "to set an expiry, grant a lease with keepAlive: false and pass it to the transaction's put()",
-  condition,
-});
+const stmOptionsChecker = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]);
 const putOptionsChecker = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
   ttl: "grant a lease with keepAlive: false and pass it as { lease }",
-}).forWrite({ expiry: "to set an expiry, grant a lease with keepAlive: false and pass it as { lease }", condition });
-const deleteOptionsChecker = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
+});
 
 /**
  * Calls `run` repeatedly until its transaction commits, and resolves with the result of the last call. If `run` throws, `stm` rejects and
@@ -55,8 +45,7 @@ export async function stm<T>(
   run: (transaction: StmTransaction) => Promise<T>,
   options: StmOptions = {},
 ): Promise<T> {
-  stmOptionsChecker.checkArguments(options);
-  stmOptionsChecker.check(options, store);
+  stmOptionsChecker.check(options);
   const { isolation = "serializable-snapshot", maxAttempts = attemptsMaxDefault } = options;
   const kv = store.as(bytes);
   const scope = new WaitScope("stm", options);
@@ -186,7 +175,7 @@ class TransactionView<V> implements StmTransaction<V> {
   }
 
   async get(key: Key, unexpectedOptions?: object): Promise<V | undefined> {
-    refuseRangeOptions("the transaction's get()", key, unexpectedOptions);
+    noOptions.check(unexpectedOptions, [], "the transaction's get");
     // Convert the key to a string or Uint8Array, so that it is not mistaken for a range.
     const found = await this.current.get(typeof key === "string" ? key : keyBytes(key));
     if (found === undefined) this.rewrite?.read(keyIdentity(key), undefined, undefined);
@@ -194,7 +183,7 @@ class TransactionView<V> implements StmTransaction<V> {
   }
 
   async list(range: KeyRange, unexpectedOptions?: object): Promise<StmEntry<V>[]> {
-    refuseRangeOptions("the transaction's list()", range, unexpectedOptions);
+    noOptions.check(unexpectedOptions, [], "the transaction's list");
     const entries = await this.current.list(range);
     return entries.map(({ keyBytes: exact, value, modRevision }) => ({
       key: keyToString(exact),
@@ -204,16 +193,14 @@ class TransactionView<V> implements StmTransaction<V> {
   }
 
   put(key: Key, value: V, options: StmPutOptions = {}, ...extra: unknown[]): void {
-    putOptionsChecker.checkArguments(options, extra);
-    putOptionsChecker.check(options);
+    putOptionsChecker.check(options, extra);
     const encoded = this.rewrite?.write(keyIdentity(key), value) ?? this.codec.encode(value);
     if (this.rewrite === undefined) this.current.rewrite?.outdate(keyIdentity(key));
     this.current.write({ key, value: encoded, lease: options.lease });
   }
 
   delete(key: Key, unexpectedOptions?: object, ...extra: unknown[]): void {
-    deleteOptionsChecker.checkArguments(unexpectedOptions, extra);
-    deleteOptionsChecker.checkWithRange(key, unexpectedOptions);
+    noOptions.check(unexpectedOptions, extra, "the transaction's delete");
     this.current.rewrite?.delete(keyIdentity(key));
     this.current.write({ key, value: undefined, lease: undefined });
   }

@@ -12,7 +12,6 @@ import {
   isEtcdError,
   isHistoryGone,
   type Key,
-  type KeyRange,
   type Kv,
   keyBytes,
   utf8,
@@ -36,27 +35,10 @@ export interface Patience {
 }
 
 const waitOptionNames = ["signal", "timeoutMs"] as const;
-const lockOptionsChecker = optionNames<LockOptions>()("the call", [...waitOptionNames, "lease", "ttl"]).forWrite({
-  expiry: "to set an expiry, pass { ttl } in seconds",
-  condition: "to limit the wait, pass { timeoutMs }, or use tryLock()",
-});
-const waitOptionsChecker = optionNames<Patience>()("the call", waitOptionNames);
-
-/** Validates the options of a function that uses a lease, such as `lock`. Throws a TypeError for a misspelled option. */
-export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
-  lockOptionsChecker.checkArguments(options);
-  lockOptionsChecker.check(options, client);
-}
-
-/** Throws a TypeError if the caller passed a plain value, such as a number of seconds, instead of an options object. */
-export function checkLockArguments(options: unknown): void {
-  lockOptionsChecker.checkArguments(options);
-}
-
-/** Validates the options of a wait that has no lease. Throws a TypeError for a misspelled option. */
-export function checkWaitOptions(options: Patience, client: Kv): void {
-  waitOptionsChecker.check(options, client);
-}
+/** Validates the options of a function that uses a lease, such as `lock`. */
+export const knownLockOptions = optionNames<LockOptions>()("the call", [...waitOptionNames, "lease", "ttl"]);
+/** Validates the options of a wait that has no lease. */
+export const knownWaitOptions = optionNames<Patience>()("the call", waitOptionNames);
 
 export class WaitScope {
   readonly what: string;
@@ -163,7 +145,7 @@ export function keyUnder(name: Name, part: string): Key {
 }
 
 /** Returns the range of all keys under `name/`. */
-export function allUnder(name: Name): KeyRange {
+export function allUnder(name: Name): { readonly prefix: Key } {
   return { prefix: keyUnder(name, "") };
 }
 

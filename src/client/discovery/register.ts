@@ -31,10 +31,7 @@ export interface ServiceRegistration extends AsyncDisposable {
   update(metadata: unknown): Promise<void>;
 }
 
-const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]).forWrite({
-  expiry: "to set an expiry, pass { ttl } in seconds",
-  condition: "a registration always overwrites its key",
-});
+const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]);
 
 /**
  * Registers a service address under a lease that is kept alive. If the lease is lost, the address is registered again. Resolves once the
@@ -52,8 +49,7 @@ export async function register(
       addr === "" ? "an empty string" : addr === undefined ? "undefined (is a variable unset?)" : typeof addr;
     throw new TypeError(`the service address must be a string such as "10.0.0.7:8080", not ${given}`);
   }
-  known.checkArguments(options);
-  known.check(options, client);
+  known.check(options);
   const { metadata, ...registrationOptions } = options;
   const key = endpointKey(service, addr);
   const registration = await keepRegistered(client, key, endpointValue(addr, metadata), registrationOptions);

@@ -28,7 +28,7 @@ export function registerEtcdResolver(
     readonly scheme?: string | undefined;
   } = {},
 ): void {
-  known.check(options, client);
+  known.check(options);
   const resolver: ResolverClass = class extends Resolution {
     constructor(target: experimental.GrpcUri, listener: Listener) {
       super(client, target.path, listener);

@@ -103,14 +103,8 @@ const unsorted = {
 function toWireSort(sort: Sort | undefined): Pick<rpc.RangeRequest, "sortOrder" | "sortTarget"> {
   if (sort === undefined) return unsorted;
   known.sort.check(sort);
-  // Other spellings of the defaults, such as "KEY" and "ascend", have always given the requested order.
-  const [by, order] = [sort.by ?? "key", sort.order ?? "asc"];
-  if (!Object.hasOwn(sortTargets, by) && !/^key$/i.test(by)) {
-    throw new RangeError(`sort.by must be one of ${Object.keys(sortTargets).join(", ")}`);
-  }
-  if (order !== "desc" && !/^asc/i.test(order)) throw new RangeError('sort.order must be "asc" or "desc"');
   const { ASCEND, DESCEND } = rpc.RangeRequest_SortOrder;
-  return { sortOrder: sort.order === "desc" ? DESCEND : ASCEND, sortTarget: sortTargets[sort.by] };
+  return { sortOrder: sort.order === "desc" ? DESCEND : ASCEND, sortTarget: sortTargets[sort.by ?? "key"] };
 }
 
 /** Throws a RangeError if the input is not an integer. */

@@ -1,7 +1,6 @@
 /** Implements `Kv`: reads and writes keys, converting values with a codec. */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type ViewInternals, viewInternals } from "../../base/client-internals.js";
-import { refuseNarrowedDelete } from "../../base/keys/key-range.js";
 import { logCallback } from "../../base/option-names.js";
 import type { Key } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
@@ -12,7 +11,7 @@ import type { Codec } from "../codecs.js";
 import { leasesInPuts, leasesInTxn, writeWithLeases } from "../lease/leased-writes.js";
 import { ttlsIn, writeWithTtls } from "../lease/put-with-ttl.js";
 import type { Binding, Leases } from "../lease/types.js";
-import { known, txnOptionNames, withoutLease } from "../option-names.js";
+import { known } from "../option-names.js";
 import { checkKey, type KeyRange, wireRange } from "../ranges.js";
 import type { LogEntry } from "../transport/transport.js";
 import { startFollow } from "../watch/follow.js";
@@ -108,7 +107,6 @@ export class KvView<V> implements Kv<V> {
     return { leases: this.shared().leases, prefix: fullKey(this.calls, new Uint8Array()) };
   }
 
-  /** Lets helpers such as `withLock(client, …)` warn about unknown options. */
   get [logCallback](): (entry: LogEntry) => void {
     return this.calls.context.settings.log;
   }
@@ -122,7 +120,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.get.checkWithRange(key, options, this);
+    known.get.check(options);
     checkKey(key, "get() takes a single key; use list() to read a range");
     return this.readOne(key, options, "get");
   }
@@ -137,7 +135,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async list(range: KeyRange, options: ListOptions = {}): Promise<RangeResult<V>> {
-    known.list.checkWithRange(range, options, this);
+    known.list.check(options);
     const response = await this.range(range, options, "list");
     const { header, kvs, count } = response;
     const revision = header?.revision ?? 0n;
@@ -148,28 +146,27 @@ export class KvView<V> implements Kv<V> {
   }
 
   scan(range: KeyRange, options: ScanOptions = {}): Scan<V> {
-    known.scan.checkWithRange(range, options, this);
+    known.scan.check(options);
     return startScan({ calls: this.calls, codec: this.codec }, range, options);
   }
 
   async first(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.first.checkWithRange(range, options, this);
+    known.first.check(options);
     return this.readOne(range, edgeListOptions(options, "asc"), "first");
   }
 
   async last(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.last.checkWithRange(range, options, this);
+    known.last.check(options);
     return this.readOne(range, edgeListOptions(options, "desc"), "last");
   }
 
   async count(range: KeyRange, options: ReadOptions = {}): Promise<number> {
-    known.count.checkWithRange(range, options, this);
+    known.count.check(options);
     return toSafeNumber((await this.range(range, options, "count")).count);
   }
 
   async put(key: Key, value: V, options: PutOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
-    known.put.checkArguments(options, extra);
-    known.put.check(options, this);
+    known.put.check(options, extra);
     const put = putRequest(key, this.codec.encode(value), options);
     return this.putResult(
       await this.writeWithExpiry({ put, revision: expectedRevision(options), called: "put" }, options),
@@ -177,8 +174,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async tryPut(key: Key, value: V, options: TryPutOptions, ...extra: unknown[]): Promise<TryPutResult<V>> {
-    known.tryPut.checkArguments(options, extra);
-    known.tryPut.check(options);
+    known.tryPut.check(options, extra);
     const revision = expectedRevision(options ?? {});
     if (revision === undefined) {
       throw new TypeError(
@@ -193,8 +189,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async bind(key: Key, lease: Binding, options: BindOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
-    known.bind.checkArguments(options, extra);
-    known.bind.checkWithRange(key, withoutLease(options, lease), this);
+    known.bind.check(options, extra);
     const held = typeof lease === "object" ? [lease] : [];
     const request = bindRequest(key, lease, options);
     const write = { put: request, revision: options.ifRevision, called: "bind" } as const;
@@ -202,9 +197,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async delete(range: KeyRange, options: DeleteOptions = {}, ...extra: unknown[]): Promise<DeleteResult<V>> {
-    refuseNarrowedDelete("delete()", range, options);
-    known.delete.checkArguments(options, extra);
-    known.delete.checkWithRange(range, options, this);
+    known.delete.check(options, extra);
     const { ifRevision: revision } = options;
     if (revision !== undefined) {
       checkKey(range, "ifRevision requires a single key, not a range");
@@ -219,10 +212,8 @@ export class KvView<V> implements Kv<V> {
     options: CallOptions = {},
     ...extra: unknown[]
   ): Promise<TxnResult<T, E, V>> {
-    const names = txnOptionNames(spec);
-    names.spec.check(spec, this);
-    names.options.checkArguments(options, extra);
-    names.options.check(options, this);
+    known.txnSpec.check(spec);
+    known.call.check(options, extra, "txn");
     // Build the request without leases first, so that no lease is granted for an invalid transaction.
     const request = txnRequest(spec, () => 0n);
     const ttls = ttlsIn([...spec.then, ...(spec.else ?? [])]);
@@ -261,8 +252,7 @@ export class KvView<V> implements Kv<V> {
     options: UpdateOptions = {},
     ...extra: unknown[]
   ): Promise<KeyValue<V> | undefined> {
-    known.update.checkArguments(options, extra);
-    known.update.checkWithRange(key, options, this);
+    known.update.check(options, extra);
     checkKey(key, "update() takes a single key, not a range");
     return await update(
       { calls: this.calls, codec: this.codec },
@@ -273,31 +263,30 @@ export class KvView<V> implements Kv<V> {
   }
 
   async increment(key: Key, by = 1, options: IncrementOptions = {}, ...extra: unknown[]): Promise<number> {
-    known.increment.checkArguments(options, extra);
-    known.increment.checkWithRange(key, options);
+    known.increment.check(options, extra);
     checkKey(key, "increment() takes a single key, not a range");
     return await this.shared().increments.add(this.calls, key, by, options);
   }
 
   watch(range: KeyRange, options: WatchOptions = {}): Watch<V> {
-    known.watch.checkWithRange(range, options, this);
+    known.watch.check(options);
     return startWatch({ calls: this.calls, codec: this.codec }, range, options);
   }
 
   follow(range: KeyRange, options: FollowOptions = {}): AsyncIterable<Snapshot<V> | Delta<V>> {
-    known.follow.checkWithRange(range, options, this);
+    known.follow.check(options);
     return startFollow(this, range, options);
   }
 
   history(key: Key, options: HistoryOptions = {}): AsyncIterable<Change<V>> {
-    known.history.checkWithRange(key, options, this);
+    known.history.check(options);
     const moments = (revisions: readonly bigint[], bounds: CallOptions): Promise<ReadonlyMap<bigint, Moment>> =>
       fetchRevisionTimes(this.calls, { range: key, revisions }, bounds);
     return startHistory({ kv: this, moments }, key, options);
   }
 
   async revisionAt(time: Date, options: CallOptions = {}): Promise<bigint> {
-    known.call.check(options, this, "revisionAt");
+    known.call.check(options, [], "revisionAt");
     return await revisionAt(this.calls, time, options);
   }
 
@@ -306,7 +295,7 @@ export class KvView<V> implements Kv<V> {
     revisions: readonly RevisionInput[],
     options: CallOptions = {},
   ): Promise<ReadonlyMap<bigint, Moment>> {
-    known.call.checkWithRange(range, options, this, "moments");
+    known.call.check(options, [], "moments");
     return await fetchRevisionTimes(this.calls, { range, revisions }, options);
   }
 

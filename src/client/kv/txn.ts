@@ -1,11 +1,11 @@
 /** The `op` and `cmp` builders, and the conversion of transactions to and from etcd messages. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { refuseNarrowedDelete, refuseRangeOptions } from "../../base/keys/key-range.js";
+import { noOptions } from "../../base/option-names.js";
 import { describeType, isBytes, type Key, valueBytes } from "../bytes.js";
 import type { Codec } from "../codecs.js";
 import type { LeaseFor } from "../lease/put-with-ttl.js";
 import type { Binding, Lease } from "../lease/types.js";
-import { known, txnOptionNames, withoutLease } from "../option-names.js";
+import { known } from "../option-names.js";
 import { type KeyRange, wireRange } from "../ranges.js";
 import {
   deleteRequest,
@@ -33,50 +33,29 @@ import type {
 
 /** Builders for the operations of a transaction. A value is a string or bytes. To apply a codec, use the `op` of a view. */
 export const op: OpBuilders = {
-  get: (range: KeyRange, options: OpGetOptions = {}): Op<"range"> => {
-    known.opGet.checkWithRange(range, options);
+  get: (range: KeyRange, options: OpGetOptions = {}, ...extra: unknown[]): Op<"range"> => {
+    known.opGet.check(options, extra);
     return { kind: "range", range, options };
   },
-  put: withArgumentCheck(known.opPut, 2, (key: Key, value: Key, options: OpPutOptions = {}): Op<"put"> => {
+  put: (key: Key, value: Key, options: OpPutOptions = {}, ...extra: unknown[]): Op<"put"> => {
     // `valueBytes` throws for undefined. Without this check, a put of undefined would silently keep the key's current value.
     if (value === undefined) valueBytes(value);
-    known.opPut.check(options);
+    known.opPut.check(options, extra);
     return { kind: "put", key, value, options };
-  }),
-  bind: withArgumentCheck(
-    known.opBind,
-    2,
-    (key: Key, lease: Binding, options: Pick<OpPutOptions, "previous"> = {}): Op<"put"> => {
-      known.opBind.check(withoutLease(options, lease));
-      return { kind: "put", key, value: undefined, options: lease === "none" ? options : { ...options, lease } };
-    },
-  ),
-  delete: withArgumentCheck(known.opDelete, 1, (range: KeyRange, options: OpDeleteOptions = {}): Op<"delete"> => {
-    refuseNarrowedDelete("op.delete()", range, options);
-    known.opDelete.checkWithRange(range, options);
+  },
+  bind: (key: Key, lease: Binding, options: Pick<OpPutOptions, "previous"> = {}, ...extra: unknown[]): Op<"put"> => {
+    known.opBind.check(options, extra);
+    return { kind: "put", key, value: undefined, options: lease === "none" ? options : { ...options, lease } };
+  },
+  delete: (range: KeyRange, options: OpDeleteOptions = {}, ...extra: unknown[]): Op<"delete"> => {
+    known.opDelete.check(options, extra);
     return { kind: "delete", range, options };
-  }),
+  },
   txn: <const T extends readonly Op[], const E extends readonly Op[] = []>(spec: TxnSpec<T, E>): Op<"txn", T, E> => {
-    txnOptionNames(spec).spec.check(spec);
+    known.txnSpec.check(spec);
     return { kind: "txn", spec };
   },
 };
-
-/**
- * Wraps an operation builder so that it also validates its options and any extra arguments. `position` is the index of the options
- * argument. The wrapper has the same signature as the builder.
- */
-function withArgumentCheck<Make extends (...given: never[]) => unknown>(
-  names: Pick<typeof known.opPut, "checkArguments">,
-  position: number,
-  make: Make,
-): Make {
-  return ((...given: never[]) => {
-    const made = make(...given);
-    names.checkArguments(given[position], given.slice(position + 1));
-    return made;
-  }) as Make;
-}
 
 /**
  * Builders for the compares of a transaction. A compare on a range is true if it is true for every key in the range. If the key is missing
@@ -109,8 +88,8 @@ export const cmp: CompareBuilders = {
  * argument would otherwise be ignored.
  */
 function withoutOptions<Make extends (range: never) => unknown>(name: string, make: Make): Make {
-  return ((range: never, stray?: object) => {
-    refuseRangeOptions(`cmp.${name}()`, range, stray);
+  return ((range: never, stray?: object, ...extra: unknown[]) => {
+    noOptions.check(stray, extra, `cmp.${name}`);
     return make(range);
   }) as Make;
 }

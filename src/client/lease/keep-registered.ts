@@ -45,10 +45,7 @@ export interface Registration extends AsyncDisposable {
 }
 
 const ttlDefault = 10;
-const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "signal", "timeoutMs"]).forWrite({
-  expiry: "to set an expiry, pass { ttl } in seconds",
-  condition: "a registration always overwrites its key; for exclusive ownership, use lock()",
-});
+const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "signal", "timeoutMs"]);
 /** Maximum delay between attempts to register again. The delay is randomized so that processes do not retry together. */
 const pauseMs = 1_000;
 
@@ -62,8 +59,7 @@ export async function keepRegistered(
   value: Key,
   options: RegistrationOptions = {},
 ): Promise<Registration> {
-  known.checkArguments(options);
-  known.check(options, client);
+  known.check(options);
   const registration = new KeyRegistration(client, { key, value }, options);
   await registration.begin();
   return registration;

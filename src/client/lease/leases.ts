@@ -89,10 +89,11 @@ export class ClientLeases implements Leases {
   private async grantOnce(
     id: bigint,
     ttlSeconds: number,
-    options: CallOptions & { readonly id?: bigint | undefined },
+    given: NonNullable<Parameters<Leases["grant"]>[1]>,
   ): Promise<Granted> {
     checkGrantTtl(ttlSeconds);
-    const isRandomId = options.id === undefined;
+    const { id: chosenId, keepAlive: _, ...options } = given;
+    const isRandomId = chosenId === undefined;
     const retry = options.retry ?? (isRandomId ? "idempotent" : "safe");
     try {
       const request = { ID: id, TTL: BigInt(ttlSeconds) };

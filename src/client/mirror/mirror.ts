@@ -67,7 +67,7 @@ export async function* mirror(
   to: KvSource,
   options: MirrorOptions = {},
 ): AsyncGenerator<MirrorProgress, void, undefined> {
-  known.check(options, from);
+  known.check(options);
   for (const bound of ["from", "to"]) {
     const value: unknown = Reflect.get(options, bound);
     if (typeof value !== "string" && !ArrayBuffer.isView(value)) continue;

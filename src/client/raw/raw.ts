@@ -1,11 +1,7 @@
 /** Builds the raw client, which exposes every RPC with etcd's protobuf messages. */
-import {
-  type DeepPartial,
-  type TxnRequest,
-  WatchCreateRequest,
-  type WatchResponse,
-} from "../../../proto/gen/etcd/rpc.js";
-import { adviceForOption, refuseStrayArguments } from "../../base/foreign-write-options.js";
+import { type DeepPartial, WatchCreateRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { OptionNames } from "../../base/option-names.js";
+import { isBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import {
   authMethods,
@@ -32,22 +28,9 @@ import { WatchSession } from "../watch/session/resumable-session.js";
 import type { RawClient, RawWatch } from "./raw-types.js";
 
 export function rawClient(calls: Calls, renewals: Renewals): RawClient {
-  const kv = unaries(calls, "kv", kvMethods);
   return {
     kv: {
-      ...kv,
-      put: async (request, options) => {
-        rejectIgnoredFields("put", request ?? {}, options);
-        return await kv.put(request, options);
-      },
-      deleteRange: async (request, options) => {
-        rejectIgnoredFields("deleteRange", request ?? {}, options);
-        return await kv.deleteRange(request, options);
-      },
-      txn: async (request, options) => {
-        rejectIgnoredTxnFields(request);
-        return await kv.txn(request, options);
-      },
+      ...unaries(calls, "kv", kvMethods),
       rangeStream: (request, options) => withJsonEach(calls.serverStream(streamMethods.rangeStream, request, options)),
     },
     lease: {
@@ -76,8 +59,10 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     clients: unaries(calls, "clients", clientsMethods),
     watch: (request, options = {}) => {
       known.rawWatch.check(options);
+      const create = WatchCreateRequest.fromPartial(request);
+      checkFields(request, create, "raw.watch");
       return new SessionWatch(
-        new WatchSession(calls, WatchCreateRequest.fromPartial(request), {
+        new WatchSession(calls, create, {
           ...options,
           stream: "own",
           deliver: "everything",
@@ -87,43 +72,14 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
   };
 }
 
-const condition = "for a conditional write, use `compare` in raw.kv.txn()";
-const rawAdvice = {
-  put: { expiry: "to set an expiry, grant a lease and pass its ID in the request's lease field", condition },
-  deleteRange: { condition },
-};
-
-/**
- * Throws a TypeError if the request or options contain an unsupported field that looks like an expiry or a condition, such as `ttl` or
- * `ifRevision`. The protobuf encoder would silently drop that field.
- */
-function rejectIgnoredFields(
-  method: keyof typeof rawAdvice,
-  request: object,
-  options: object | undefined,
-  call = `raw.kv.${method}()`,
-): void {
-  refuseStrayArguments(call, rawAdvice[method], [options]);
-  // Requests are often built by spreading a KeyValue that was read earlier, so allow its revision fields.
-  const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
-  const fields: Record<string, unknown> = { ...options, ...own };
-  // Allow `revision: 0n`. An application may reuse a RangeRequest, whose `revision` defaults to 0n, for `deleteRange`.
-  if (fields["revision"] === 0n) delete fields["revision"];
-  const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
-  for (const name of Object.keys(fields)) {
-    const instead = adviceForOption(rawAdvice[method], name, given);
-    if (instead !== undefined) throw new TypeError(`${call} has no option ${JSON.stringify(name)}: ${instead}`);
-  }
-}
-
-/** Applies `rejectIgnoredFields` to every write in a transaction. */
-function rejectIgnoredTxnFields(txn: DeepPartial<TxnRequest> | undefined): void {
-  for (const { request } of [...(txn?.success ?? []), ...(txn?.failure ?? [])]) {
-    if (request?.$case === "requestTxn") rejectIgnoredTxnFields(request.value);
-    else if (request?.$case === "requestPut" || request?.$case === "requestDeleteRange") {
-      const method = request.$case === "requestPut" ? "put" : "deleteRange";
-      rejectIgnoredFields(method, request.value ?? {}, undefined, `${request.$case} in raw.kv.txn()`);
-    }
+/** Throws a TypeError for a field of a request, at any depth, that the protobuf encoder would drop. `parsed` has only the known fields. */
+function checkFields(given: unknown, parsed: unknown, called: string): void {
+  if (typeof given !== "object" || given === null || typeof parsed !== "object" || parsed === null || isBytes(given))
+    return;
+  const names = Array.isArray(parsed) ? [] : Object.keys(parsed);
+  for (const [name, value] of Object.entries(given)) {
+    if (names.includes(name) || Array.isArray(given)) checkFields(value, Reflect.get(parsed, name), called);
+    else new OptionNames(`the request of ${called}()`, names).check({ [name]: value });
   }
 }
 
@@ -136,7 +92,10 @@ type Unaries<T> = {
 function unaries<T extends Readonly<Record<string, object>>>(calls: Calls, service: string, methods: T): Unaries<T> {
   const entries = Object.entries(methods).map(([name, made]) => {
     const method = { ...(made as Method<unknown, object>), called: `raw.${service}.${name}` };
-    const call = async (request: never, options?: CallOptions) => withJson(await calls.unary(method, request, options));
+    const call = async (request: never, options?: CallOptions) => {
+      checkFields(request, method.fromPartial(request ?? {}), method.called);
+      return withJson(await calls.unary(method, request, options));
+    };
     return [name, call];
   });
   // `Object.fromEntries` loses the per-method types, so cast to the mapped type.

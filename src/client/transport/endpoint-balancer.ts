@@ -170,10 +170,16 @@ export class Endpoints {
   }
 
   private configure(names: readonly string[]): void {
+    for (const name of names) this.assertEncrypted(name);
     this.configured = names;
     this.lookup = undefined;
     const fromDns = names.some((name) => parseSrvEndpoint(name) !== undefined);
     this.setList(fromDns ? [] : names);
+  }
+
+  private assertEncrypted(name: string): void {
+    if (this.settings.tls !== undefined && /^http:/i.test(name))
+      throw new TypeError("the tls option is set, but an http:// endpoint is plaintext: use https://, or remove tls");
   }
 
   /** Sets the endpoint list. Endpoints that were already in the list keep their connections. */
@@ -283,6 +289,7 @@ export class Endpoints {
   }
 
   private createEndpoint(name: string): Endpoint {
+    this.assertEncrypted(name);
     return new Endpoint(
       name,
       (onConnection) => this.transport.connect(name, { ...this.settings, onConnection }),

@@ -1,6 +1,6 @@
 /** Semaphores, read-write locks and barriers admit several holders at once, but never too many. */
 import { expect, it } from "vitest";
-import { barrier, readLock, semaphore, session, writeLock } from "../../../src/client/concurrency/index.js";
+import { barrier, lock, readLock, semaphore, session, writeLock } from "../../../src/client/concurrency/index.js";
 import { type Fixture, onTargets } from "./on-targets.js";
 
 async function count({ client }: Fixture, prefix: string, expected: number): Promise<void> {
@@ -102,6 +102,19 @@ onTargets("read-write lock", (fixture) => {
     await writing.release();
     await (await late).release();
     expect(await client.count({ prefix: `${name}/` })).toBe(0);
+  });
+
+  it("excludes readers and a plain lock of the same name from each other", async () => {
+    const { client } = fixture;
+    const name = fixture.name();
+    const held = await lock(client, name);
+    await expect(readLock(client, name, { timeoutMs: 100 })).rejects.toMatchObject({ code: "TimedOut" });
+    const waiting = readLock(client, name);
+    await count(fixture, `${name}/`, 2);
+    await held.release();
+    const reader = await waiting;
+    await expect(lock(client, name, { timeoutMs: 100 })).rejects.toMatchObject({ code: "TimedOut" });
+    await reader.release();
   });
 });
 

@@ -172,16 +172,11 @@ onTargets("a prefix with bounds", (target) => {
     ];
     for (const call of calls)
       await expect((async () => await call())(), String(call)).rejects.toThrow(/ has no option "/);
-    await expect(client.delete({ prefix: "log/" }, untyped("log/2025"))).rejects.toThrow("not a second key");
+    await expect(client.delete({ prefix: "log/" }, untyped("log/2025"))).rejects.toThrow("no further argument");
     expect(await stored()).toEqual(keys);
   });
 
-  it("accepts a configuration object as options if its prefix does not narrow the range", async () => {
-    const config = untyped({ prefix: "log/" });
-    expect(await client.count({ prefix: "log/2" }, config)).toBe(3);
-    expect(await client.count({ from: "log/", to: "log0" }, config)).toBe(3);
-    expect(await client.count({ prefix: Buffer.from("log/2") }, config)).toBe(3);
-    expect(await client.get("log/2024", config)).toBeDefined();
+  it("accepts the further arguments that map passes to a compare", () => {
     expect(keys.map(cmp.exists)).toHaveLength(keys.length);
   });
 });
