@@ -1,6 +1,6 @@
 /**
- * JSON output for litectl's own commands. Unlike etcdctl's commands, they print a report instead of an etcd response. 64-bit numbers are
- * written without rounding. A field that holds bytes is written as text if possible. Otherwise it is written as base64, with `_base64`
+ * JSON output for litectl's own commands. Unlike etcdctl's commands, they print a report instead of an etcd response. Pass a 64-bit ID as
+ * a string, because jq and JavaScript round large numbers. A field that holds bytes is written as text if possible. Otherwise it is written as base64, with `_base64`
  * appended to its name.
  */
 import { isUtf8 } from "node:buffer";

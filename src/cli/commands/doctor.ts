@@ -1,5 +1,6 @@
 /** `doctor`: checks a cluster for common problems. */
 
+import { errorText } from "../../admin/error-text.js";
 import type { Diagnosis } from "../../admin/health/diagnosis.js";
 import { skippedCheckLines, summarize } from "../../admin/health/diagnosis-summary.js";
 import type { ReportData } from "../../admin/values/report-json.js";
@@ -28,7 +29,7 @@ only /metrics is read, so list every member in --endpoints.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
-and "members" is 0 if the number is unknown. With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms",
+and "members" is 0 if the number is unknown. If no check can run, "unseen" has the one name "all". With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms",
 "earlier_problems"}, and "warnings" in it if there are any.`;
   static override category = "cluster";
   static override isDestructive = false;
@@ -59,7 +60,12 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
       const isLoginFailure = stage === "login" && sessionConfig.values.user !== "";
       const diagnosis = await ProgressLine.during(progressText, () =>
         examineWithoutLogin(session, error, isLoginFailure),
-      );
+      ).catch(async (failure: unknown) => {
+        const unseen = [{ name: "all", why: errorText(failure) }];
+        if (session.values["write-out"] === "json")
+          await session.print(toReport({ findings: [], unseen, memberCount: 0, isOpen: true }));
+        throw failure;
+      });
       await this.show(session, diagnosis);
     }
   }

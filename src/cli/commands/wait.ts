@@ -163,7 +163,7 @@ async function show(
   const shown = (part: Uint8Array): Uint8Array => (session.values.hex ? Buffer.from(hexBytes(part)) : part);
   const lineFeed = Buffer.from("\n");
   const lines = pair === undefined ? [] : [keyOnTerminal(shown(key)), lineFeed, shown(pair.value), lineFeed];
-  const valueFields = pair === undefined ? {} : { value: pair.value, lease: pair.lease };
+  const valueFields = pair === undefined ? {} : { value: pair.value, lease: pair.lease?.toString() };
   const data = { key, condition: wanted.kind, exists: pair !== undefined, revision, ...valueFields };
   await session.print({ kind: "report", text: Buffer.concat(lines), data });
 }

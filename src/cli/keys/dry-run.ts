@@ -106,7 +106,7 @@ export async function dryRunRevocation(session: Session, lease: bigint): Promise
   const { lines, data } = deletionReport(session, toDelete);
   await print(session, {
     lines: [`Would revoke lease ${leaseId(lease)}`, ...lines],
-    data: { endpoints: session.endpoints, lease, ...data },
+    data: { endpoints: session.endpoints, lease: String(lease), ...data },
   });
 }
 

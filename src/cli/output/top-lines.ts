@@ -101,7 +101,7 @@ export function measurementReport(measurement: Measurement): ResultOf<"report"> 
 function memberData(member: MemberLoad): ReportData {
   const { id, name, role, problem, callsPerSecond, readMs, fsyncMs, sizeBytes, inUseBytes, quotaBytes } = member;
   return {
-    id,
+    id: String(id),
     name,
     role,
     error: problem,

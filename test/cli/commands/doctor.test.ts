@@ -89,6 +89,9 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     expect(stderr).toMatch(
       /^Error: failed to get the member list from any endpoint\n127\.0\.0\.1:\d+: connection refused/,
     );
+    const json = await litectl(["doctor", "-w=json", "--endpoints", cluster.endpoints.join(",")]);
+    const unseen = [{ name: "all", why: expect.stringContaining("failed to get the member list") }];
+    expect([json.exitCode, JSON.parse(json.stdout)]).toEqual([2, { well: false, members: 0, findings: [], unseen }]);
   });
 
   it("reports a lost quorum even though login fails, as do other commands", async () => {

@@ -36,7 +36,7 @@ onServers((server) => {
     await expect(run("lease", "revoke", id, "--dry-run")).resolves.toEqual(
       succeeded(`Would revoke lease ${id}\nWould delete 2 keys from ${server.endpoint}\n  a\n  b\n`),
     );
-    const facts = `"lease":${lease.id},"deleted":2,"first_keys":[{"key":"a"},{"key":"b"}],"dry_run":true`;
+    const facts = `"lease":"${lease.id}","deleted":2,"first_keys":[{"key":"a"},{"key":"b"}],"dry_run":true`;
     await expect(run("lease", "revoke", id, "--dry-run", "-w", "json")).resolves.toEqual(
       succeeded(`{"endpoints":["${server.endpoint}"],${facts}}\n`),
     );

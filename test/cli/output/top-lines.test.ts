@@ -102,9 +102,9 @@ describe("a measurement", () => {
   it("is printed as JSON with exact integers and without unknown values", () => {
     expect(reportText(measurementReport(measured()).data)).toBe(
       '{"time":"2026-06-01T12:00:00.000Z","seconds":2,"revision":77,"revisions_per_second":80.25,"members":[' +
-        '{"id":9223372036854775809,"name":"m1","role":"leader","calls_per_second":1234.5,"read_ms":0.84,"fsync_ms":12.3,' +
+        '{"id":"9223372036854775809","name":"m1","role":"leader","calls_per_second":1234.5,"read_ms":0.84,"fsync_ms":12.3,' +
         '"size_bytes":2000000000,"in_use_bytes":900000000,"quota_bytes":8000000000},' +
-        '{"id":2748,"name":"","role":"silent","error":"nobody is there"}],"keys":[' +
+        '{"id":"2748","name":"","role":"silent","error":"nobody is there"}],"keys":[' +
         '{"prefix":"/registry/pods/","writes_per_second":75},{"prefix_base64":"/wo=","writes_per_second":1.5},' +
         '{"writes_per_second":0.5}]}',
     );
