@@ -206,8 +206,9 @@ export function lostWrites(
   return [...membersWithLostEntries(peers, "leader")].map(name).map((member) => ({
     level: "critical",
     member,
-    what: `Member ${member} has acknowledged writes that the leader lacks, and refuses to start`,
-    meaning: "The other members serve without those writes, probably because a disk was restored from an older copy.",
+    what: `Member ${member} has acknowledged writes that the leader lacks, and does not serve`,
+    meaning:
+      "The other members serve without those writes, probably because disks were emptied, or restored from an older copy.",
     help:
       `Do not empty the data directory of ${member}. To keep its writes, save the newer ones with 'litectl export', stop all ` +
       `members, and start ${member} with --force-new-cluster. To give its writes up, replace ${member}.`,

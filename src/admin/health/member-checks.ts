@@ -142,9 +142,10 @@ const classicJoinHelp =
 
 function memberUnstarted({ members, isManaged }: Facts): Outcome {
   const joinHelp = isManaged === true ? managedJoinHelp : classicJoinHelp;
+  const withWrites = membersWithLostEntries(members, "leader");
   return findPerMember(members, (member) => {
-    if (member.name !== "" || isResponding(member)) return undefined;
     const id = hexId(member.id);
+    if (member.name !== "" || isResponding(member) || withWrites.has(id)) return undefined;
     return {
       level: "warning",
       what: `Member ${id} has not joined the cluster yet`,

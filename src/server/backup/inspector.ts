@@ -132,8 +132,19 @@ export class Inspector {
   async #isDowngrade(listing: Timeline, signal: AbortSignal): Promise<boolean> {
     const { config, replica, store, members } = this.#options;
     if (config.recipients.length > 0) return false;
-    if (replica.state.backupTimeline()?.encryptedUrl === store.url || isEncrypted(listing)) return true;
-    await members.confirmNoRecipient();
+    const timeline = replica.state.backupTimeline();
+    if (timeline?.encryptedUrl === store.url || isEncrypted(listing)) return true;
+    try {
+      await members.confirmNoRecipient();
+    } catch (error) {
+      // The refusal must outlast a restart during which the member with the recipient is down.
+      if (timeline !== undefined && members.withRecipient() !== undefined)
+        await replica.proposeAsLeader(
+          timelineCommand({ id: timeline.id, origin: timeline.origin, encryptedUrl: store.url }),
+          { signal },
+        );
+      throw error;
+    }
     // A restored cluster starts its own timeline, but has the data of another.
     return listing.snapshots.length === 0 && (await hasEncryptedTimeline(store, signal));
   }

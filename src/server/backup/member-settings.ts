@@ -87,9 +87,14 @@ export class MemberSettings {
     }
   }
 
+  /** Returns the name of another member that is known to have a recipient. */
+  withRecipient(): string | undefined {
+    return this.#members().find(({ state }) => (state?.recipients.length ?? 0) > 0)?.name;
+  }
+
   /** For a member without a recipient. Throws WrongRecipients if another member is known to have one. */
   assertNoRecipient(): void {
-    const { name } = this.#members().find(({ state }) => (state?.recipients.length ?? 0) > 0) ?? {};
+    const name = this.withRecipient();
     if (name === undefined) return;
     throw new WrongRecipients(
       `the leader has no --backup-recipient, but member ${name} has one: set it on all members`,

@@ -26,7 +26,7 @@ export interface ShipperOptions {
   readonly origin: string | undefined;
   readonly store: ObjectStore;
   readonly writer: Writer;
-  readonly members: Pick<MemberSettings, "retention" | "assertNoRecipient" | "confirmNoRecipient">;
+  readonly members: Pick<MemberSettings, "retention" | "withRecipient" | "assertNoRecipient" | "confirmNoRecipient">;
   readonly progress: Progress;
   readonly observer: BackupObserver;
   readonly clock: Clock;

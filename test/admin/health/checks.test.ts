@@ -133,7 +133,7 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
       member(2, { metrics: metrics('litecd_peer_entries_lost{Remote="3",lost_by="leader"} 1') }),
       silent(3),
     ]),
-    ["critical writes-lost: Member m3 has acknowledged writes that the leader lacks, and refuses to start"],
+    ["critical writes-lost: Member m3 has acknowledged writes that the leader lacks, and does not serve"],
   ],
   [
     "member-rolled-back",

@@ -228,40 +228,45 @@ describe("an encrypted backup", () => {
     await runWith(usual, 2);
   });
 
-  it("is not started or continued in plaintext while another member has a recipient", async () => {
-    using folder = new BackupFolder();
-    // The long timeout keeps the other member from being elected.
-    const flags = [...folder.flags, "--heartbeat-interval=20", "--initial-election-tick-advance=false"];
-    await using cluster = await Cluster.create({ program: litecd, size: 2, flags });
-    const [bare, other] = [cluster.member(1), cluster.member(2)];
-    const keyed = [await newRecipient(), "--election-timeout=50000"];
-    const expectRefusal = async (): Promise<void> => {
-      await expect.poll(async () => (await backupState(bare)).problems, polling).toHaveLength(1);
+  it.each([false, true])(
+    "writes no plaintext once another member has had a recipient (plain start: %s)",
+    async (hasPlainStart) => {
+      using folder = new BackupFolder();
+      // The long timeout keeps the other member from being elected.
+      const flags = [...folder.flags, "--heartbeat-interval=20", "--initial-election-tick-advance=false"];
+      await using cluster = await Cluster.create({ program: litecd, size: 2, flags });
+      const [bare, other] = [cluster.member(1), cluster.member(2)];
+      const keyed = [await newRecipient(), "--election-timeout=50000"];
+      const expectRefusal = async (): Promise<void> => {
+        await vi.waitFor(async () => {
+          const { problems, failing } = await backupState(bare);
+          expect(problems.length === 1 || failing).toBe(true);
+        }, polling);
+        const names = folder.names();
+        await write(bare);
+        expect(await backupState(bare, true)).toMatchObject({
+          failing: true,
+          lastError: expect.stringContaining("the leader has no --backup-recipient"),
+        });
+        expect(folder.names().filter((name) => !names.includes(name))).toEqual([]);
+      };
+      await Promise.all([bare.start(), other.start(hasPlainStart ? ["--election-timeout=50000"] : keyed)]);
+      if (hasPlainStart) {
+        await caughtUp(bare);
+        await other.end("SIGKILL");
+        await other.start(keyed);
+      }
+      await expectRefusal();
+      if (!hasPlainStart) expect(folder.names()).toEqual([]);
+
+      // After the restart, no running member has the flag, as if the one with the flag were down.
       const names = folder.names();
-      await write(bare);
-      expect(await backupState(bare, true)).toMatchObject({
-        failing: true,
-        lastError: expect.stringContaining("member m2 has one"),
-      });
-      expect(folder.names().filter((name) => !names.includes(name))).toEqual([]);
-    };
-    await Promise.all([bare.start(), other.start(keyed)]);
-    await expectRefusal();
-    expect(folder.names()).toEqual([]);
-
-    await other.end("SIGKILL");
-    await other.start(["--election-timeout=50000"]);
-    await caughtUp(bare);
-    await other.end("SIGKILL");
-    await other.start(keyed);
-    await expectRefusal();
-
-    const names = folder.names();
-    for (const member of [other, bare]) await member.end("SIGKILL");
-    await Promise.all([bare.start(), other.start(keyed)]);
-    await expectRefusal();
-    expect(folder.names()).toEqual(names);
-  });
+      for (const member of [other, bare]) await member.end("SIGKILL");
+      await Promise.all([bare.start(), other.start(["--election-timeout=50000"])]);
+      await expectRefusal();
+      expect(folder.names()).toEqual(names);
+    },
+  );
 
   it("stops while a member without a recipient leads, and then catches up", async () => {
     using folder = new BackupFolder();

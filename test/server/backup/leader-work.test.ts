@@ -44,6 +44,7 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
     writer: { name: "one", host: "host", clientUrls: [] },
     members: {
       retention: (longestMs: number) => ({ longestMs, isKnown: true }),
+      withRecipient: () => undefined,
       assertNoRecipient: vi.fn(),
       confirmNoRecipient: vi.fn(),
     },
