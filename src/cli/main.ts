@@ -1,9 +1,11 @@
 /** Entry point of `litectl`. */
 
+import { prepareStandardStreams } from "../base/files/standard-streams.js";
 import { systemErrorMessage } from "../base/go/system-errors.js";
 import { ExitCode } from "./failure.js";
 import { buildText, versionText } from "./version.js";
 
+prepareStandardStreams();
 exitOnWriteError();
 process.noDeprecation = true; // users cannot act on Node's deprecation warnings
 // An unexpected error becomes an unhandled rejection, which prints the stack and exits.

@@ -309,7 +309,10 @@ const modules: readonly Module[] = [
     prefix: "src/server/managed/",
     mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
   },
-  { prefix: "src/litecd/", mayImport: [runtime, "src/server/main.ts", "src/proxy/main.ts", "src/kubernetes/main.ts"] },
+  {
+    prefix: "src/litecd/",
+    mayImport: [base, runtime, "src/server/main.ts", "src/proxy/main.ts", "src/kubernetes/main.ts"],
+  },
   // The Helm chart's agent is a client of its member, and shares the member's data directory.
   {
     prefix: "src/kubernetes/",

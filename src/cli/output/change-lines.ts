@@ -154,7 +154,9 @@ function compactionReport(revision: bigint, effect: string): ReportItem {
 function changeData(entry: PastChange): ReportData {
   const { revision, kind: change, time, uncertain, user, expired } = entry;
   const data = { revision, change, time: time && formatUtc(time), uncertain, user, expired_lease: expired?.toString() };
-  return entry.kind === "deleted" ? data : { ...data, version: entry.version, lease: entry.lease?.toString(), value: entry.value };
+  return entry.kind === "deleted"
+    ? data
+    : { ...data, version: entry.version, lease: entry.lease?.toString(), value: entry.value };
 }
 
 type PastChange = Exclude<HistoryEntry, { readonly kind: "compacted" }>;

@@ -119,7 +119,10 @@ export const chapters: readonly Chapter[] = [
         "Shut down gracefully: transfer leadership, finish calls in flight and close files. " +
           "A second signal exits immediately.",
       ],
-      ["SIGHUP", "Ignored by a member that has --access-log, so that logrotate cannot end it."],
+      [
+        "SIGHUP",
+        "Ignored unless a standard stream is a terminal, so that nohup works. Always ignored with --access-log.",
+      ],
       ["SIGUSR2", "Toggle a member's debug logging on or off, without a restart."],
     ],
   },

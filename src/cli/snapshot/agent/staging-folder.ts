@@ -2,6 +2,7 @@
 import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { hasExited, listIfPermitted } from "../../../base/files/directories.js";
+import { hasTerminal } from "../../../base/files/standard-streams.js";
 import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { signalSource, terminationSignals } from "../../../base/signals.js";
 import { ExitCode, Failure } from "../../failure.js";
@@ -10,7 +11,7 @@ const namePattern = /^litectl-agent-(\d{1,9})-\w{6}$/;
 /** A folder of this age is a leftover even if its process ID is in use again. */
 const ageMsMax = 24 * 60 * 60 * 1000;
 /** The agent has no other handler for these signals. */
-const fatalSignals = ["SIGHUP", "SIGQUIT"] as const;
+const fatalSignals: readonly NodeJS.Signals[] = hasTerminal ? ["SIGHUP", "SIGQUIT"] : ["SIGQUIT"];
 
 /** Is removed when it is disposed, when the process exits, and on a signal. The next agent removes a folder that SIGKILL left behind. */
 export class StagingFolder implements Disposable {

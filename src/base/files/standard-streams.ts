@@ -1,0 +1,33 @@
+/** Undoes two effects of the JavaScript runtime that a shell script does not expect of a program. */
+import { closeSync, constants, fstatSync, openSync } from "node:fs";
+import { isatty } from "node:tty";
+import { isSystemError } from "../go/system-errors.js";
+
+/** Whether a standard stream was a terminal at startup. Under `nohup`, none is. */
+export const hasTerminal: boolean = [0, 1, 2].some((fd) => isatty(fd));
+
+/** Call it before `process.stdout` or `process.stderr` is first used. */
+export function prepareStandardStreams(): void {
+  // Node discards the disposition that `nohup` has set.
+  if (!hasTerminal) process.on("SIGHUP", () => undefined);
+  if (process.platform === "linux") for (const fd of [1, 2]) reopenPipe(fd);
+}
+
+/**
+ * The runtime makes a pipe non-blocking. That flag is shared with the other programs of a script, whose writes would then fail whenever the
+ * pipe is full. A pipe that is opened again has flags of its own.
+ */
+function reopenPipe(fd: number): void {
+  if (!fstatSync(fd).isFIFO()) return;
+  const open = (from: number): number => openSync(`/proc/self/fd/${from}`, constants.O_WRONLY | constants.O_NONBLOCK);
+  let spare: number;
+  try {
+    spare = open(fd);
+  } catch (error) {
+    if (isSystemError(error)) return; // there is no /proc, or the pipe belongs to another user or has no reader
+    throw error;
+  }
+  closeSync(fd);
+  open(spare); // takes the lowest free descriptor
+  closeSync(spare);
+}
