@@ -111,7 +111,7 @@ export class BatchWriter {
     const [seen] = await this.read([entry]);
     const outcome = writeOutcome(entry, seen, this.existing);
     if (isWrite(outcome))
-      await this.cluster.client.raw.kv.put(entry, { ...this.cluster.longDeadline(), retry: "idempotent" });
+      await this.cluster.client.raw.kv.put(putRequest(entry), { ...this.cluster.longDeadline(), retry: "idempotent" });
     return outcome;
   }
 
@@ -143,8 +143,13 @@ function compareUnchanged(key: Uint8Array, seen: KeyValue | undefined): rpc.Deep
     : { key, result, target: MOD, targetUnion: { $case: "modRevision", value: seen.modRevision } };
 }
 
-function put(value: Entry): rpc.DeepPartial<rpc.RequestOp> {
-  return { request: { $case: "requestPut", value } };
+/** An entry may have further fields, which a request must not have. */
+function putRequest({ key, value, lease }: Entry): rpc.DeepPartial<rpc.PutRequest> {
+  return { key, value, lease };
+}
+
+function put(entry: Entry): rpc.DeepPartial<rpc.RequestOp> {
+  return { request: { $case: "requestPut", value: putRequest(entry) } };
 }
 
 function get({ key }: Entry): rpc.DeepPartial<rpc.RequestOp> {
