@@ -458,6 +458,6 @@ export interface RevertResponse {
   readonly deleted: number;
   /** Keys that were left unchanged because another client modified them. */
   readonly conflicts: readonly string[];
-  /** Keys that were not restored or deleted because their lease expired or changed, or because they belong to a lock or an election. */
+  /** Keys that were not restored or deleted because they have or had a lease. */
   readonly skipped: readonly string[];
 }

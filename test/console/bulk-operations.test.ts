@@ -132,6 +132,8 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await page.getByText("Options", { exact: true }).click();
     await page.getByLabel("--document").fill("all");
     await page.getByLabel("--layout").selectOption("traefik");
+    await page.getByRole("alert").getByText('has no setting "c/list"').waitFor();
+    await page.getByLabel("--layout").selectOption("traefik-unchecked");
     const plan = page.getByRole("region", { name: "Plan" });
     await expect.poll(() => plan.innerText()).toMatch(/c\/list\/0 x\s+\+ c\/name prod\s+\+ c\/password (?!.*hunter2)/s);
     await page.getByText("1 null value").waitFor();

@@ -320,20 +320,17 @@ describe("writing", () => {
     await client.leases.revoke(own);
   });
 
-  it.each(["undo", "revert"])(
-    "%s skips keys whose lease is gone, and preserves the lease of the others",
-    async (route) => {
-      const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
-      await client.put("leases/alive", "", { lease: alive });
-      const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
-      const { steps } = (await callApi(writable, "delete", { prefix: "leases/", revision })).result;
-      await ended.revoke();
-      const { result } = await callApi(writable, route, { steps, prefix: "leases/", revision, deletesNew: false });
-      expect(result).toEqual({ written: 1, deleted: 0, conflicts: [], skipped: ["leases/ended"] });
-      await alive.revoke();
-      expect(await client.count({ prefix: "leases/" })).toBe(0);
-    },
-  );
+  it.each(["undo", "revert"])("%s skips deleted keys that had a lease, whether or not it has ended", async (route) => {
+    const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
+    await client.put("leases/alive", "", { lease: alive });
+    const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
+    const { steps } = (await callApi(writable, "delete", { prefix: "leases/", revision })).result;
+    await ended.revoke();
+    const { result } = await callApi(writable, route, { steps, prefix: "leases/", revision, deletesNew: false });
+    expect(result).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: ["leases/alive", "leases/ended"] });
+    expect(await client.count({ prefix: "leases/" })).toBe(0);
+    await alive.revoke();
+  });
 
   it("reports how far a revert got before it failed", async () => {
     await using small = await Member.create(residentLitecd);

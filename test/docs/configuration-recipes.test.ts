@@ -35,11 +35,15 @@ async function prepare(heading: string, program: Program, replacements: Record<s
   const shell = (script = "") =>
     promisify(execFile)("sh", ["-c", `litectl() { ${inShell(litectl)} "$@"; }; ${script}`], { cwd: directory, env });
   const save = (name: string, content: string) => writeFile(join(directory, name), content);
-  const start = (flags = ""): void => {
+  /** Returns a function that returns the program's output so far. */
+  const start = (flags = ""): (() => string) => {
     const child = spawn("sh", ["-c", `exec ${startCommand} ${flags} 2>&1`], { cwd: directory, env });
-    const [closed, log] = [once(child, "close"), text(child.stdout)];
-    onTestFailed(async () => console.log(await log));
+    const closed = once(child, "close");
+    let log = "";
+    child.stdout.setEncoding("utf8").on("data", (chunk: string) => (log += chunk));
+    onTestFailed(() => console.log(log));
     onTestFinished(async () => void (child.kill("SIGKILL"), await closed));
+    return () => log;
   };
   return { block, shell, save, start, apply: () => shell(applyCommand) };
 }
@@ -72,7 +76,9 @@ describe.each(serverTargets)("with $name", ({ program }) => {
       });
     await recipe.save("routes.yaml", recipe.block("yaml"));
     await recipe.apply();
-    recipe.start("--global.checkNewVersion=false --providers.providersThrottleDuration=10ms");
+    const log = recipe.start(
+      "--log.format=json --global.checkNewVersion=false --providers.providersThrottleDuration=10ms",
+    );
     await expect.poll(() => get(https)).toBe("first /");
     expect(await get(http)).toContain("404");
     const exported = await recipe.shell("litectl export --prefix traefik/ --format yaml --layout traefik");
@@ -88,7 +94,22 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     await recipe.apply();
     await expect.poll(() => get(https)).toBe(`second /${names.toReversed().join("/")}/`);
 
-    Object.assign(routes.http.routers.shop, { middlewares: ["m7"], tls: undefined });
+    // A shorter list replaces the stored list without --prune.
+    const update = async (layout: string): Promise<unknown> => {
+      await recipe.save("routes.yaml", stringify(routes));
+      return await recipe.shell(`litectl apply -f routes.yaml --prefix traefik/ --layout ${layout}`);
+    };
+    routes.http.routers.shop.middlewares = ["m1", "m2"];
+    await update("traefik");
+    await expect.poll(() => get(https)).toBe("second /m2/m1/");
+
+    // Traefik rejects the whole configuration for a setting that apply refuses.
+    routes.http.routers.shop.priority = "high";
+    await expect(update("traefik")).rejects.toThrow("needs an integer");
+    await update("traefik-unchecked");
+    await expect.poll(log).toContain('parsing \\"high\\"');
+
+    Object.assign(routes.http.routers.shop, { middlewares: ["m7"], tls: undefined, priority: undefined });
     await recipe.save("routes.yaml", stringify({ ...routes, tcp: {} }));
     await recipe.apply();
     await expect.poll(() => get(http)).toBe("second /m7/");

@@ -19,6 +19,8 @@ import * as traefik from "./traefik.js";
 export interface Layout {
   /** Whether lists and empty maps are stored as Traefik reads them. */
   readonly isTraefik?: boolean | undefined;
+  /** Whether to refuse what Traefik would ignore, reject or misread. */
+  readonly checksTraefik?: boolean | undefined;
   /** The number of levels that become path segments. A map below them is stored as JSON. Unlimited by default. */
   readonly depth?: number | undefined;
 }
@@ -56,35 +58,17 @@ class Mapper {
 
   addMembers(map: MapNode, path: KeyText, depth: number): void {
     const { problems } = this.entries;
-    const { isMerged, isTraefik } = this.mapping;
+    const { isMerged } = this.mapping;
     if (!isMerged) checkMap(map, depth, problems);
-    if (isTraefik) this.warnOfNames(map, path);
     for (const member of map.members) {
       const position = { name: path + member.name, origin: member.origin, depth: isMerged ? 1 : depth };
       problems.attempt(() => this.addNode(isMerged ? member.node : withBinary(member), position));
     }
   }
 
-  private warnOfNames({ members }: MapNode, path: KeyText): void {
-    const warn = (member: Member | undefined, reading: string): void =>
-      member &&
-      this.entries.problems.warn(member.origin, `Traefik reads ${quoteName(path + member.name)} as ${reading}`);
-    warn(
-      members.find(({ name }) => /^\d+$/.test(name)),
-      "an item of a list, because its name is a number",
-    );
-    if (traefik.isCollection(this.mapping.prefix + path.slice(0, -1)))
-      warn(
-        members.find(({ name }) => name.includes("/")),
-        "nested settings, because its name has a slash",
-      );
-    warn(
-      members.find(({ node }) => "text" in node && node.text?.includes("{{")),
-      "plain text: templates work only in its files",
-    );
-  }
-
   private addNode(node: DocumentNode, position: Position): void {
+    if ("text" in node && node.text?.includes("{{"))
+      this.refuseMisreading(position, "has a template, which works only in Traefik's own files: write its result");
     const { isTraefik, isMerged, depth } = this.mapping;
     switch (node.kind) {
       case "string":
@@ -108,13 +92,12 @@ class Mapper {
     }
   }
 
+  private refuseMisreading({ name, origin }: Position, problem: string): void {
+    if (this.mapping.checksTraefik) this.entries.problems.add(new ConfigError(origin, `${quoteName(name)} ${problem}`));
+  }
+
   private addEmptyMap(position: Position): void {
     const key = this.mapping.prefix + position.name;
-    if (this.mapping.isTraefik && traefik.lacksEmptyForm(key))
-      throw new ConfigError(
-        position.origin,
-        `Traefik cannot read an empty ${quoteName(position.name)} from keys: give it a setting, or remove it`,
-      );
     if (this.mapping.isTraefik && traefik.acceptsEmptyMap(key))
       return this.add(position, Buffer.from(traefik.emptyMap));
     this.entries.reserve(key.length, position.origin);
@@ -126,10 +109,10 @@ class Mapper {
     const items = all.filter(({ kind }) => kind !== "null");
     this.omissions.nulls += all.length - items.length;
     if (items.length === 0) this.add({ name, origin }, Buffer.from(traefik.emptyList));
-    if (items.some((item) => "text" in item && item.text?.includes(",")))
-      this.entries.problems.warn(origin, `an item of ${quoteName(name)} has a comma, at which Traefik will split it`);
     for (const [at, item] of items.entries()) {
       const position = { name: `${name}/${traefik.itemName(at, items.length)}`, origin, depth: depth + 1 };
+      if ("text" in item && item.text?.includes(","))
+        this.refuseMisreading(position, "has a comma, at which Traefik would split it: write it without one");
       this.addNode(withBinary({ ...position, node: item }), position);
     }
   }

@@ -1,16 +1,21 @@
 /** Compares a configuration with the cluster at one revision, and finds the changes that `apply` must write. */
-import { keyBytes, keyText } from "../../base/keys/keys.js";
+import { type KeyText, keyBytes, keyText } from "../../base/keys/keys.js";
 import { bytes, isEtcdError, type KeyValue } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import type { KeyChange } from "../keys/compare-and-swap.js";
 import { borrowed, scanRange } from "../keys/ranges.js";
-import type { ConfigEntry } from "./entries.js";
+import { OperationError } from "../operation-error.js";
+import type { PrefixMapping } from "../transfer/prefix-mapping.js";
+import { type ConfigEntry, quoteName } from "./entries.js";
+import { settingOf } from "./traefik.js";
 
 export interface PlanOptions {
   /** Every entry is below this prefix. Empty for no prefix. */
   readonly prefix: Uint8Array;
   /** Whether to delete the keys below the prefix that have no entry and no lease. */
   readonly prunes: boolean;
+  /** Whether a list has a key per item. Even without pruning, a list in the file then replaces the stored list. */
+  readonly isTraefik?: boolean | undefined;
 }
 
 /** A change without the old value, so that a plan's memory does not depend on the size of the stored values. */
@@ -20,7 +25,6 @@ export interface Step {
   readonly entry: ConfigEntry | undefined;
   /** The mod revision that the plan saw, or 0n if the key did not exist. */
   readonly modRevision: bigint;
-  readonly hasLease: boolean;
 }
 
 export interface PlanCounts {
@@ -66,10 +70,10 @@ export class Planner {
 
   /** Yields the changes in key order. The old values of a batch are valid until the next batch is requested. Propagates RPC errors. */
   async *run(): AsyncGenerator<readonly KeyChange[]> {
-    const { prefix, prunes } = this.options;
+    const { prefix, prunes, isTraefik } = this.options;
     const count = await this.countStored();
     this.isPrefixReadable = count !== undefined;
-    const isScanned = count !== undefined && (prunes || count <= 2 * this.entries.length + extraKeysMax);
+    const isScanned = count !== undefined && (prunes || isTraefik || count <= 2 * this.entries.length + extraKeysMax);
     for await (const _ of isScanned ? this.scan() : this.lookUp()) {
       yield this.found;
       this.found = [];
@@ -78,7 +82,7 @@ export class Planner {
     if (count !== undefined && prefix.length > 0) this.counts.kept = count - changed - deleted - unchanged;
   }
 
-  /** Counts the keys below the prefix. Returns undefined if the user may read only some of them, which is enough unless pruning. */
+  /** Counts the keys below the prefix. Returns undefined if the user may read only some of them, which is enough if nothing is deleted. */
   private async countStored(): Promise<number | undefined> {
     const { client } = this.cluster;
     try {
@@ -87,21 +91,25 @@ export class Planner {
       this.revision = header.revision;
       return count;
     } catch (error) {
-      if (this.options.prunes || !isEtcdError(error, "PermissionDenied")) throw error;
+      if (this.options.prunes || this.options.isTraefik || !isEtcdError(error, "PermissionDenied")) throw error;
       return undefined;
     }
   }
 
   private async *scan(): AsyncGenerator<void> {
     const { entries, revision } = this;
+    const { prefix, prunes, isTraefik } = this.options;
+    const settings = new Set(isTraefik ? entries.map(({ name }) => settingOf(name, prefix.length)) : []);
+    const isReplaced = (name: KeyText): boolean =>
+      prunes || (settings.size > 0 && settings.has(settingOf(name, prefix.length)));
     const options = { ...this.cluster.longDeadline(), revision };
-    const scan = this.cluster.client.as(borrowed).scan(scanRange(this.options.prefix), options);
+    const scan = this.cluster.client.as(borrowed).scan(scanRange(prefix), options);
     for await (const { kvs } of scan.pages()) {
       for (const stored of kvs) {
         const name = keyText(stored.keyBytes);
         while ((entries[this.next]?.name ?? name) < name) this.compareNext(undefined);
         if (entries[this.next]?.name === name) this.compareNext(stored);
-        else if (this.options.prunes && stored.lease === undefined) this.add(keyBytes(name), stored, undefined);
+        else if (stored.lease === undefined && isReplaced(name)) this.add(keyBytes(name), stored, undefined);
       }
       yield;
     }
@@ -132,6 +140,25 @@ export class Planner {
   private add(key: Uint8Array, before: KeyValue<Uint8Array> | undefined, entry: ConfigEntry | undefined): void {
     this.counts[entry === undefined ? "deleted" : before === undefined ? "created" : "changed"]++;
     this.found.push({ key, before, after: entry?.value });
-    this.steps.push({ key, entry, modRevision: before?.modRevision ?? 0n, hasLease: before?.lease !== undefined });
+    this.steps.push({ key, entry, modRevision: before?.modRevision ?? 0n });
+  }
+}
+
+/** For an import, which deletes no keys. Throws OperationError if a stored list of Traefik has a key that the list in `entries` lacks. */
+export async function refuseStaleItems(
+  cluster: ClusterCalls,
+  entries: readonly ConfigEntry[],
+  { prefix, destPrefix }: PrefixMapping,
+): Promise<void> {
+  const moved = entries.map((entry) => ({ ...entry, name: keyText(destPrefix) + entry.name.slice(prefix.length) }));
+  for await (const changes of new Planner(cluster, moved, {
+    prefix: destPrefix,
+    prunes: false,
+    isTraefik: true,
+  }).run()) {
+    const stale = changes.find(({ after }) => after === undefined);
+    if (stale === undefined) continue;
+    const problem = `the file replaces ${quoteName(keyText(stale.key))}, but an import deletes no keys`;
+    throw new OperationError("failed", `${problem}: use 'litectl apply'`);
   }
 }

@@ -5,7 +5,7 @@ import { OperationError } from "../operation-error.js";
 import type { ContentRecord } from "../transfer/export-format.js";
 import type { Numbered } from "../transfer/import-reader.js";
 import { blank, type MapNode } from "./document.js";
-import { type ConfigEntry, ConfigError, EntryList } from "./entries.js";
+import { type ConfigEntry, ConfigError, EntryList, limits } from "./entries.js";
 import { addKeys, type Omissions } from "./layout.js";
 import { mergeDocuments } from "./merge-documents.js";
 import { type ConfigFile, type ConfigSource, type FileOptions, type FilePart, readConfigFile } from "./read-file.js";
@@ -42,6 +42,13 @@ export async function readConfig(
     );
   const parts = files.flatMap((file) => file.parts);
   const { entries = [], emptyMaps = [] } = parts.length > 1 ? mergeFiles(files, sources, options) : (parts[0] ?? {});
+  if (given.checksTraefik) {
+    const { findProblem } = await import("./traefik-settings.js");
+    const problems = entries.flatMap(
+      ({ name, value }) => findProblem(options.prefix, name, Buffer.from(value).toString()) ?? [],
+    );
+    throwProblems([...new Set(problems)].slice(0, limits.problems));
+  }
   return {
     entries: entries.map(({ name, value, origin }) => ({ name: options.prefix + name, value, origin })),
     warnings: files.flatMap(({ warnings }) => warnings),

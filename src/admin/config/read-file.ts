@@ -28,6 +28,7 @@ export interface ConfigSource {
 export interface FileOptions extends Layout {
   readonly prefix: KeyText;
   readonly documents?: DocumentSelection | undefined;
+  readonly isRelative?: boolean | undefined;
   /** Given if the variables of .env files are expanded. */
   readonly variables: Variables | undefined;
 }
@@ -165,18 +166,26 @@ class FileReader {
     });
   }
 
-  /** Refuses an empty key, and warns of names that seem to include the prefix. */
+  /** Refuses an empty key, and names that seem to include the prefix. */
   private checkNames(entries: readonly ConfigEntry[]): readonly ConfigEntry[] {
     const { prefix } = this.options;
     const [first] = entries;
     if (first === undefined) return entries;
     if (prefix === "" && first.name === "") this.problems.add(new ConfigError(first.origin, "a key cannot be empty"));
     const start = prefix.endsWith("/") && first.name.startsWith("/") ? "/" : prefix;
-    if (prefix !== "" && entries.every(({ name }) => name.startsWith(start))) {
-      const example = `${quoteName(first.name)} becomes ${quoteName(prefix + first.name)}`;
-      this.problems.warn(
-        undefined,
-        `every name begins with ${quoteName(start)}, but names are relative to the prefix: ${example}`,
+    const isFull = ({ name }: ConfigEntry): boolean => name.startsWith(start);
+    const full = entries.every(isFull)
+      ? first
+      : /^\/./.test(prefix)
+        ? entries.find(({ name }) => name.startsWith(prefix))
+        : undefined;
+    if (prefix !== "" && full !== undefined && !this.options.isRelative) {
+      const problem = `names are relative to the prefix, so ${quoteName(full.name)} would become ${quoteName(prefix + full.name)}`;
+      this.problems.add(
+        new ConfigError(
+          full.origin,
+          `${problem}: shorten the names, omit --prefix, or add --relative if that is intended`,
+        ),
       );
     }
     return entries;

@@ -9,6 +9,8 @@ export interface ReadOptions extends Layout {
   readonly documents?: DocumentSelection | undefined;
   /** Whether to expand the references of .env files to their own variables. */
   readonly expands?: boolean | undefined;
+  /** Whether names that seem to include the prefix are meant to be below it. */
+  readonly isRelative?: boolean | undefined;
 }
 
 /** The options as the user typed them. An empty text is the default. */
@@ -17,6 +19,7 @@ export interface TypedReadOptions {
   readonly depth?: string;
   readonly document?: string;
   readonly expand?: boolean;
+  readonly relative?: boolean;
 }
 
 /** Throws OperationError. */
@@ -25,8 +28,10 @@ export function parseReadOptions({
   depth = "",
   document = "",
   expand = false,
+  relative = false,
 }: TypedReadOptions): ReadOptions {
-  if (layout !== "" && layout !== "traefik") throw invalid(`unknown --layout ${goQuote(layout)}: use traefik`);
+  if (!["", "traefik", "traefik-unchecked"].includes(layout))
+    throw invalid(`unknown --layout ${goQuote(layout)}: use traefik or traefik-unchecked`);
   if (!/^(?:[1-9]\d?)?$/.test(depth))
     throw invalid(`invalid --depth ${goQuote(depth)}: use a number of levels from 1 to 99`);
   if (layout !== "" && depth !== "") throw invalid("--layout and --depth cannot be used together");
@@ -34,9 +39,11 @@ export function parseReadOptions({
     throw invalid(`invalid --document ${goQuote(document)}: use a number from 1, a list such as 1,3, or all`);
   return {
     isTraefik: layout !== "",
+    checksTraefik: layout === "traefik",
     depth: depth === "" ? undefined : Number(depth),
     documents: document === "" ? undefined : document === "all" ? document : document.split(",").map(Number),
     expands: expand,
+    isRelative: relative,
   };
 }
 

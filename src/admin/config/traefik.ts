@@ -25,14 +25,15 @@ export function acceptsEmptyMap(key: KeyText): boolean {
   return length === 3 || (length !== 1 && length !== 2 && !innerCollections.test(key));
 }
 
-/** Whether an empty map has a meaning in Traefik's files, but no form as a key. */
-export function lacksEmptyForm(key: KeyText): boolean {
-  return pathOf(key).length > 3 && /\/(?:failover\/healthCheck|spiffe)$/i.test(key);
-}
-
-/** Whether the members of this map are named by the user, such as the routers. */
-export function isCollection(key: KeyText): boolean {
-  return pathOf(key).length === 2;
+/**
+ * Returns the name of the setting to which a key belongs: the key itself, or the outermost list that contains it. A setting in a file
+ * replaces all stored keys of that setting.
+ */
+export function settingOf(key: KeyText, prefixLength: number): string {
+  return key
+    .slice(prefixLength)
+    .replace(/(?:^|\/)\d+(?:\/.*)?$/s, "")
+    .toLowerCase();
 }
 
 /** Traefik reads only decimal digits from a key, whereas its files may have `2_000_000`, `0x10` or the octal `010`. */
@@ -53,6 +54,6 @@ const lists =
  * an empty string. Either spelling gives the same key, so a setting that is missing here is only exported in the other spelling.
  */
 export function emptyKind(key: KeyText, text: string): "map" | "list" | undefined {
-  if (text === emptyMap && features.test(key) && acceptsEmptyMap(key) && !lacksEmptyForm(key)) return "map";
+  if (text === emptyMap && features.test(key) && acceptsEmptyMap(key)) return "map";
   return text === emptyList && lists.test(key) ? "list" : undefined;
 }

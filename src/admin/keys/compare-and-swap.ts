@@ -13,9 +13,9 @@ export interface KeyChange {
   readonly lease?: bigint | undefined;
 }
 
-/** Returns the lease option for the put. An existing key keeps its current lease. A deleted key is restored with its old lease. */
-export function leaseOption({ before, lease }: KeyChange): Pick<PutOptions, "lease"> {
-  return { lease: before === undefined ? lease : "keep" };
+/** Returns the lease option for the put. An existing key keeps its current lease. */
+export function leaseOption({ before }: KeyChange): Pick<PutOptions, "lease"> {
+  return before === undefined ? {} : { lease: "keep" };
 }
 
 export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | undefined): boolean {

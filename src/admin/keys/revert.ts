@@ -18,7 +18,7 @@ import { Batcher } from "../batcher.js";
 import { OperationError } from "../operation-error.js";
 import { type KeyChange, leaseOption } from "./compare-and-swap.js";
 import { Comparison, type Pages } from "./compare-keys.js";
-import { type Skipped, skipReasons } from "./revert-leases.js";
+import { type Skipped, skipReason } from "./revert-leases.js";
 
 export interface RevertPlan {
   readonly range: KeyRange;
@@ -73,8 +73,8 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
     }
     [changes, requestBytes] = [[], 0];
   }
-  for await (const { change, skipped } of changesSince(client, plan)) {
-    const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipped;
+  for await (const change of changesSince(client, plan)) {
+    const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipReason(change);
     if (outcome !== undefined || plan.isDryRun) {
       yield { ...change, outcome: outcome ?? successOutcome(change), revision: change.before?.modRevision };
       continue;
@@ -94,38 +94,27 @@ function txnBytes({ key, after }: KeyChange): number {
 }
 
 /** Yields the change that reverts each key, in key order. */
-async function* changesSince(
-  client: EtcdClient,
-  plan: RevertPlan,
-): AsyncGenerator<{ readonly change: KeyChange; readonly skipped: Skipped | undefined }> {
+async function* changesSince(client: EtcdClient, plan: RevertPlan): AsyncGenerator<KeyChange> {
   const { range, revision, until = 0n, options } = plan;
   const then = plan.backupKeys ?? { client, range, options: { ...options, revision } };
   for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
     // Copy the values, which are valid only until the next page is read.
-    const changes = found.map(({ key, here, there }) => ({
+    yield* found.map(({ key, here, there }) => ({
       key,
       before: there && { ...there, value: Uint8Array.from(there.value) },
       after: here && Uint8Array.from(here.value),
       lease: plan.ignoresLeases === true ? undefined : here?.lease,
     }));
-    const reasons = await skipReasons(client, changes, options);
-    yield* changes.map((change, at) => ({ change, skipped: reasons[at] }));
   }
 }
 
 interface Attempt {
   readonly changes: readonly KeyChange[];
-  /**
-   * The revision of the transaction if it succeeded. Otherwise one entry per change: the reason why that change made the transaction fail,
-   * or undefined. At least one change has a reason.
-   */
-  readonly result: bigint | readonly (Skipped | "conflict" | undefined)[];
+  /** The revision of the transaction if it succeeded. Otherwise the changes whose keys were modified concurrently. */
+  readonly result: bigint | readonly KeyChange[];
 }
 
-/**
- * Yields the outcomes of a batch. If some keys failed because of a conflict or a lease, retries without those keys. If `onConflict` is
- * "fail", a conflict throws instead.
- */
+/** Yields the outcomes of a batch. If some keys conflict, retries without them, or throws if `onConflict` is "fail". */
 async function* finishBatch(
   client: EtcdClient,
   plan: RevertPlan,
@@ -133,15 +122,10 @@ async function* finishBatch(
   onConflict: "fail" | "skip",
 ): AsyncGenerator<Reverted> {
   while (typeof result !== "bigint") {
-    const reasons = result;
-    const conflicts = changes.filter((_, at) => reasons[at] === "conflict");
-    if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
-    for (const [at, change] of changes.entries()) {
-      const outcome = reasons[at];
-      if (outcome === undefined) continue;
-      yield { ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision };
-    }
-    const rest = changes.filter((_, at) => reasons[at] === undefined);
+    if (onConflict === "fail") throw conflictFailure(result);
+    for (const change of result) yield { ...change, outcome: "conflict", revision: undefined };
+    const conflicts = new Set(result);
+    const rest = changes.filter((change) => !conflicts.has(change));
     if (rest.length === 0) return;
     ({ changes, result } = await attempt(client, plan, rest));
   }
@@ -158,21 +142,11 @@ async function attempt(client: EtcdClient, plan: RevertPlan, changes: readonly K
     // value.
     else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
   };
-  try {
-    const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
-    if (result.succeeded) return { changes, result: result.header.revision };
-    const reasons = changes.map(({ before }, at) => {
-      const isUnchanged = changes.length > 1 && result.results[at]?.kvs[0]?.modRevision === before?.modRevision;
-      return isUnchanged ? undefined : "conflict";
-    });
-    return { changes, result: reasons };
-  } catch (error) {
-    if (!isEtcdError(error, "LeaseNotFound")) throw error;
-    // A lease ended after the earlier check, so check the leases again.
-    const reasons = await skipReasons(client, changes, plan.options);
-    if (reasons.every((reason) => reason === undefined)) throw error;
-    return { changes, result: reasons };
-  }
+  const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
+  if (result.succeeded) return { changes, result: result.header.revision };
+  const isConflict = ({ before }: KeyChange, at: number): boolean =>
+    changes.length === 1 || result.results[at]?.kvs[0]?.modRevision !== before?.modRevision;
+  return { changes, result: changes.filter(isConflict) };
 }
 
 /** Lists the first few keys for a message. */

@@ -1,8 +1,10 @@
 /** Reads the roles and users of one cluster, and creates them in another. */
 import { randomBytes } from "node:crypto";
 import type { Permission_Type } from "../../../proto/gen/etcd/auth.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { ignoreError } from "../ignore-error.js";
+import { OperationError } from "../operation-error.js";
 import { type Existing, outcomeIfDifferent, type WriteOutcome } from "./batch-writer.js";
 import {
   type PermissionRecord,
@@ -34,13 +36,13 @@ export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecor
 }
 
 /**
- * Keeps the destination's roles and users in sync with the source. Each run copies all roles and users. Each run also deletes previously
- * copied roles and users that are gone from the source.
+ * Keeps the destination's roles and users in sync with the source. Changes and deletes only those that it has created, because
+ * other applications at the destination may depend on the rest.
  */
 export class AuthMirror {
   private readonly source: ClusterCalls;
   private readonly destination: ClusterCalls;
-  private readonly created = new Set<string>();
+  private readonly created = { role: new Set<string>(), user: new Set<string>() };
   private copied = { role: new Set<string>(), user: new Set<string>() };
 
   constructor({ source, destination }: { readonly source: ClusterCalls; readonly destination: ClusterCalls }) {
@@ -55,26 +57,40 @@ export class AuthMirror {
 
   /** The users that this mirror created at the destination. They have random passwords, because passwords cannot be copied. */
   get newUsers(): readonly string[] {
-    return [...this.created].filter((name) => this.copied.user.has(name));
+    return [...this.created.user];
   }
 
+  /** Throws OperationError before it writes anything if the destination has a different role or user of the same name. */
   async run(): Promise<void> {
-    const { destination } = this;
-    const importer = new AuthImporter(destination, { existing: "overwrite", mode: "write" });
+    const { destination, created } = this;
+    const records: (RoleRecord | UserRecord)[] = [];
+    const write = (record: RoleRecord | UserRecord, mode: "dry-run" | "write"): Promise<WriteOutcome> => {
+      const existing = created[record.kind].has(record.name) ? "overwrite" : "refuse";
+      const importer = new AuthImporter(destination, { existing, mode });
+      return record.kind === "role" ? importer.role(record) : importer.user(record);
+    };
+    for await (const record of readAuth(this.source)) records.push(record);
     const copied = { role: new Set<string>(), user: new Set<string>() };
-    for await (const record of readAuth(this.source)) {
-      if (record.kind === "role") await importer.role(record);
-      else if ((await importer.user(record)) === "written") this.created.add(record.name);
-      copied[record.kind].add(record.name);
+    for (const mode of ["dry-run", "write"] as const) {
+      for (const record of records) {
+        const { kind, name } = record;
+        const outcome = await write(record, mode);
+        if (outcome === "conflict") {
+          const problem = `${kind} ${goQuote(name)} already exists at the destination and differs`;
+          throw new OperationError("failed", `${problem}: remove it there with '${kind} delete', or omit --auth`);
+        }
+        if (outcome === "written" && mode === "write") created[kind].add(name);
+        copied[kind].add(name);
+      }
     }
     const { auth } = destination.client.raw;
-    for (const name of this.copied.user) {
-      if (!copied.user.has(name))
-        await ignoreError(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+    for (const name of missingFrom([...copied.user], [...created.user], String)) {
+      await ignoreError(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+      created.user.delete(name);
     }
-    for (const role of this.copied.role) {
-      if (!copied.role.has(role))
-        await ignoreError(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+    for (const role of missingFrom([...copied.role], [...created.role], String)) {
+      await ignoreError(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+      created.role.delete(role);
     }
     this.copied = copied;
   }

@@ -67,8 +67,10 @@ export async function withBackupKeys(
     const liveId = header?.clusterId.toString(16);
     const id = await chooseTimeline(store, source.timeline || (await findOwnTimeline(session, store, liveId)));
     const backupId = await readClusterId(store, id);
-    if (backupId !== undefined && backupId !== liveId)
-      await writeError(`Warning: the backup is from cluster ${printable(backupId)}, but this is cluster ${liveId}`);
+    if (source.timeline === "" && backupId !== undefined && backupId !== liveId) {
+      const problem = `the backup is from cluster ${printable(backupId)}, but this is cluster ${liveId}`;
+      throw badArguments(`${problem}: to use it anyway, add --timeline ${id}`);
+    }
     return id;
   });
   await withRestoredState({ ...source, timeline, revisionFlag: "--to" }, async (reader, point) => {

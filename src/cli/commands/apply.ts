@@ -21,12 +21,12 @@ export default class Apply extends BaseCommand<typeof Apply> {
     "JSON values, such as CoreDNS.\n\n" +
     "Several files are merged in order: maps are merged, lists and scalars are replaced, and null removes.\n\n" +
     'Prints a plan: "+" creates a key, "~" changes it and "-" deletes it. Unchanged keys are not written. At a terminal, asks\n' +
-    "before it writes. A write fails if its key has changed since the plan. All writes form one transaction if they fit the\n" +
-    "server's limits; otherwise an interrupted run can be repeated. Afterwards, prints the command that undoes the changes.\n" +
+    "before it writes. A write fails if its key has changed since the plan. All writes form one transaction; a plan that\n" +
+    "does not fit in one needs --non-atomic. Afterwards, prints the command that undoes the changes.\n" +
     "Requests are limited to 1.5 MiB, a server's default. If your server has another limit, set --max-request-bytes.\n\n" +
-    '-w json prints {key, action} per change, with "before" and "after" if values are shown. "action" is create, change or\n' +
-    'delete. The last line is {created, changed, deleted, unchanged, kept, transactions}, with "dry_run", or with\n' +
-    '"revision" and "undo" if anything was written.';
+    '-w json prints {key, action, before_size, after_size} per change, with "before" and "after" if --values is given.\n' +
+    '"action" is create, change or delete. The last line is {created, changed, deleted, unchanged, kept, transactions}, with\n' +
+    '"dry_run", or with "revision" and "undo" if anything was written.';
   static override usage = "apply [options] -f <path>";
   static override category = "transfer";
   static override examples = [
@@ -41,10 +41,11 @@ export default class Apply extends BaseCommand<typeof Apply> {
     "exit-code": Flags.boolean({ summary: "with --dry-run, exit with 1 if there are changes, and 2 or more on error" }),
     file: paths({ summary: "file or folder to apply; - is stdin; repeat to merge several", char: "f" }),
     ...readFlags,
+    "non-atomic": Flags.boolean({ summary: "use several transactions if the plan does not fit in one" }),
     prefix: Flags.string({ summary: "prefix of the file's keys", default: "" }),
     prune: Flags.boolean({ summary: "delete keys below --prefix that are not in the file, unless they have a lease" }),
     values: Flags.boolean({
-      summary: "show a diff of the values, including secrets; by default, a dry run and a prompt show all but secrets",
+      summary: "show a diff of the values; the default for a dry run or a prompt at a terminal",
     }),
     yes: Flags.boolean({ summary: "do not ask for confirmation; required for --prune in a script" }),
   };
@@ -71,10 +72,11 @@ export default class Apply extends BaseCommand<typeof Apply> {
         "--prune requires --yes unless stdin and stdout are a terminal; to preview the plan, use --dry-run",
       );
     const asks = isUnconfirmed && canPrompt();
-    const shown = this.given.has("values") ? (values.values ? "all" : "none") : isDryRun || asks ? "masked" : "none";
     await using session = await this.connect("report");
+    const showsValues = this.given.has("values") ? values.values : session.isHumanReadable && (isDryRun || asks);
     const { applyConfig } = await import("../transfer/apply.js");
-    const changes = await applyConfig(session, { files, format, reading, prefix, prunes, isDryRun, asks, shown });
+    const options = { files, format, reading, prefix, prunes, isDryRun, asks, showsValues };
+    const changes = await applyConfig(session, { ...options, allowsBatches: values["non-atomic"] });
     this.isResultNegative = reportsDrift && changes > 0;
   }
 }

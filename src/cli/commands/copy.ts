@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import type { Relocation } from "../../admin/transfer/copy-and-move.js";
 import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import { endsInName } from "../../base/keys/keys.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import type { FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
@@ -14,7 +15,7 @@ export const relocationFlags = {
   "dry-run": Flags.boolean({ summary: "report what would change without writing" }),
   "no-leases": Flags.boolean({ summary: "drop the keys' leases, so that they never expire" }),
   overwrite: Flags.boolean({ summary: "replace destination keys that differ" }),
-  prefix: Flags.boolean({ summary: "treat <from> and <to> as prefixes; <to> gets a final / if <from> has one" }),
+  prefix: Flags.boolean({ summary: "treat <from> and <to> as prefixes; <from> must end in a separator such as /" }),
 };
 
 export default class Copy extends BaseCommand<typeof Copy> {
@@ -64,6 +65,11 @@ export function parseRelocation(
     throw badArguments(`'${kind}' takes two arguments: the source and the destination`);
   const to = flags.prefix && from.endsWith("/") && endsInName(typed) ? `${typed}/` : typed;
   if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key cannot be empty");
+  // The prefix "dev" would also rename "devices/".
+  if (flags.prefix && from !== to && endsInName(from)) {
+    const fixed = [from, to].map((prefix) => shellQuote(endsInName(prefix) ? `${prefix}/` : prefix));
+    throw badArguments(`the source prefix must end in a separator such as "/": use ${fixed.join(" ")}`);
+  }
   if (!isOtherCluster) checkNames(from, to, flags.prefix);
   return {
     kind,
@@ -82,8 +88,6 @@ function checkNames(from: string, to: string, isPrefix: boolean): void {
     throw badArguments("the source prefix cannot be empty, because it would include the destination");
   if (isPrefix && to.startsWith(from)) {
     const problem = `the destination ${goQuote(to)} is inside the source prefix ${goQuote(from)}`;
-    const isSibling = !from.endsWith("/") && to[from.length] !== "/";
-    const advice = isSibling ? "end both prefixes with a separator such as /" : "choose a destination outside of it";
-    throw badArguments(`${problem}: ${advice}`);
+    throw badArguments(`${problem}: choose a destination outside of it`);
   }
 }

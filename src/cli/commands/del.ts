@@ -65,7 +65,7 @@ export default class Del extends BaseCommand<typeof Del> {
 /** Returns a hint with the command that restores the deleted prefix. */
 function restoreHint(session: Session, prefix: string, revision: bigint): string {
   const command = revertCommand(session, prefix, ["--to", String(revision)]);
-  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${command}`;
+  return `Until the next compaction, you can restore the keys, except for those with a lease. To do so, run: ${command}`;
 }
 
 /** Delay before a range deletion without `--range`, so that the user can interrupt it. */

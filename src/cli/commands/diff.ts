@@ -13,13 +13,13 @@ import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import {
+  checkEvenPrefixes,
   createComparison,
   destinationAddress,
   destinationFlags,
   moveFlags,
   openDestination,
   parseKeyMove,
-  warnOfUnevenPrefixes,
 } from "../transfer/destination.js";
 
 export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
@@ -74,7 +74,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     const { comparisonReaders } = await import("../session/readable-keys.js");
     const readers = await comparisonReaders(source, other ?? source, move);
     if (!hasDestination && !isHistorical) {
-      await warnOfUnevenPrefixes(move);
+      checkEvenPrefixes(move);
       const { scanRange } = await import("../../admin/keys/ranges.js");
       const reading = { ...source.longDeadline(), limit: 1, keysOnly: true };
       plan.revision = plan.destRevision = (await readers.here.list(scanRange(move.prefix), reading)).header.revision;

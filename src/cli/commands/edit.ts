@@ -33,8 +33,9 @@ export default class Edit extends BaseCommand<typeof Edit> {
   ];
   static override args = { key: Args.string({ required: true }) };
   static override flags = {
-    "dry-run": Flags.boolean({ summary: "only show the diff and keep the edited file" }),
+    "dry-run": Flags.boolean({ summary: "only show the change and keep the edited file" }),
     "skip-syntax-check": Flags.boolean({ summary: "allow a JSON or YAML value to become invalid" }),
+    values: Flags.boolean({ summary: "show a diff of the values; the default at a terminal" }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof Edit>): Promise<void> {
@@ -159,7 +160,7 @@ async function writeChange(
   } catch (error) {
     if (!session.isError(error, "Conflict")) throw error;
     const theirs = (error as ConflictError).current;
-    const next = await mergeConcurrentChange(change, theirs, task);
+    const next = await mergeConcurrentChange(session, change, theirs, task);
     if (next !== undefined) return await writeChange(session, next, task);
     const problem = `${goQuote(change.key)} was changed while you edited it, so nothing was written`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
@@ -174,6 +175,7 @@ async function writeChange(
  * already printed the changes.
  */
 async function mergeConcurrentChange(
+  session: Session,
   { key, before, after }: KeyChange,
   theirs: State,
   task: EditTask,
@@ -183,7 +185,7 @@ async function mergeConcurrentChange(
     return text === undefined ? undefined : editedForm(text).text;
   });
   if (!canPrompt() || theirs === undefined || ours === undefined || others === undefined) {
-    await showBothChanges({ key, before, after }, theirs);
+    await showBothChanges(session, { key, before, after }, theirs);
     return undefined;
   }
   const { mergeTexts } = await import("../../admin/values/merge.js");
@@ -203,20 +205,25 @@ async function mergeConcurrentChange(
     await writeError(changeLines(theirs.value, next.after).join("\n"));
     return (await confirm("Write the merged value?")) === true ? next : undefined;
   }
-  await showBothChanges({ key, before, after }, theirs);
+  await showBothChanges(session, { key, before, after }, theirs);
   if (!(await confirmRetry("The changes conflict. Open both versions in the editor?"))) return undefined;
   await draft.write(merged.text);
   return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, merged))) };
 }
 
 /** Prints the concurrent change and the user's change. */
-async function showBothChanges({ before, after }: KeyChange, theirs: State): Promise<void> {
-  const { changeLines } = await import("../keys/key-change-report.js");
+async function showBothChanges(session: Session, { before, after }: KeyChange, theirs: State): Promise<void> {
+  const { reportedLines } = await import("../keys/key-change-report.js");
   const others =
     theirs === undefined
       ? "Another client deleted the key:"
       : `Another client's change, at revision ${theirs.modRevision}:`;
-  const lines = [others, ...changeLines(before?.value, theirs?.value), "Yours:", ...changeLines(before?.value, after)];
+  const lines = [
+    others,
+    ...reportedLines(session, before?.value, theirs?.value),
+    "Yours:",
+    ...reportedLines(session, before?.value, after),
+  ];
   await writeError(lines.join("\n"));
 }
 

@@ -16,13 +16,13 @@ export default class History extends BaseCommand<typeof History> {
   static override summary = "Shows the changes of a key, or of all keys with a prefix";
   static override description =
     "Shows every uncompacted revision of a key, oldest first. On a terminal, also shows the time and user of each change\n" +
-    "(litecd only). With --prefix, lists the changes of all keys with the prefix, each with its time, its user and a short\n" +
-    "diff, also in a pipe. --since needs litecd; with etcd, use --from-rev.\n" +
+    "(litecd only). With --prefix, lists the changes of all keys with the prefix, each with its time, its user and its\n" +
+    "size. A terminal, --values or --diff shows a diff instead of the size. --since needs litecd; with etcd, use --from-rev.\n" +
     `${decodeText}\n\n` +
     '-w json prints {revision, change} per line. "change" is created, changed, deleted or compacted (older history is gone).\n' +
     'Puts add {version, value, lease}. If known, "time" (UTC) and "user" are included. "expired_lease" is the lease whose\n' +
-    'expiry deleted the key. "uncertain" means that the leader\'s clock was wrong. --prefix adds {key, previous_value, diff,\n' +
-    "summary}.";
+    'expiry deleted the key. "uncertain" means that the leader\'s clock was wrong. --prefix adds {key, size, previous_size}.\n' +
+    "It has {value, previous_value, diff, summary} only with --values.";
   static override category = "keyValue";
   static override isDestructive = false;
   static override examples = [
@@ -40,11 +40,13 @@ export default class History extends BaseCommand<typeof History> {
       summary: "show only the changes since a time: 1d, 14:00, 'yesterday 14:00' or 2026-12-21T14:00:30Z",
       default: "",
     }),
+    values: Flags.boolean({ summary: "with --prefix, show the values; the default at a terminal" }),
   };
 
   protected async execute({ args, flags }: Call<typeof History>): Promise<void> {
     const name = singleArgument(args, `'history' takes one argument: the ${flags.prefix ? "prefix" : "key"}`);
     if (name === "" && !flags.prefix) throw badArguments("the key is empty: to show all keys, add --prefix");
+    if (this.given.has("values") && !flags.prefix) throw badArguments("--values requires --prefix");
     const decoding = parseDecoding(flags.decode);
     const findStart = await this.startResolver(flags);
     await using session = await this.connect("report");
@@ -59,7 +61,9 @@ export default class History extends BaseCommand<typeof History> {
     const from = await findStart?.(session);
     const noneSince = `no changes since ${flags.since === "" ? `revision ${from}` : "that time"}`;
     if (flags.prefix) {
-      const plan = { ...style, toText: await valueTextFor(session, decoding), isHex: session.values.hex };
+      const showsValues = this.given.has("values") ? flags.values : flags.diff || session.isHumanReadable;
+      const toText = showsValues ? await valueTextFor(session, decoding) : undefined;
+      const plan = { ...style, toText, isHex: session.values.hex };
       const report = (entry: HistoryEntry, changed: Uint8Array) => prefixHistoryReport(entry, changed, plan);
       if (!(await printChanges(session, { keys: prefixInterval(keyText(key)), from: from ?? 1n, report })))
         await printNote(session, from === undefined ? "no changes under this prefix" : noneSince);

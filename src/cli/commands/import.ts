@@ -9,7 +9,7 @@ import { BaseCommand, type Call } from "../base-command.js";
 import { type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { parseFormatFlag, readFlags } from "../transfer/config-flags.js";
-import { moveFlags, parseKeyMove, warnOfUnevenPrefixes } from "../transfer/destination.js";
+import { checkEvenPrefixes, moveFlags, parseKeyMove } from "../transfer/destination.js";
 
 export default class Import extends BaseCommand<typeof Import> {
   static override summary = "Imports an export or a configuration file";
@@ -57,7 +57,7 @@ export default class Import extends BaseCommand<typeof Import> {
     const plan = parsePlan(values);
     const format = parseFormatFlag(values.format, inputFormats);
     const reading = parseReadOptions(values);
-    await warnOfUnevenPrefixes(plan.move);
+    checkEvenPrefixes(plan.move);
     await using session = await this.connect("summary");
     const { importFrom } = await import("../transfer/import.js");
     await importFrom(session, path, { plan, format, reading, hash: values["skip-hash-check"] ? "skip" : "check" });

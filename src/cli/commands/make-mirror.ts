@@ -13,13 +13,13 @@ import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { isStderrInteractive, writeError, writeOut } from "../terminal/streams.js";
 import {
+  checkEvenPrefixes,
   destinationAddress,
   destinationFlags,
   moveFlags,
   openDestination,
   openDestinationForWrite,
   parseKeyMove,
-  warnOfUnevenPrefixes,
 } from "../transfer/destination.js";
 import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
@@ -34,7 +34,8 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     "leases then arrive unchanged. --cut-over copies users and passwords, blocks all writes to the source for good, and exits\n" +
     "with code 0 once both clusters are equal; -w json prints {revision}. It replaces a mirror that is still running.\n\n" +
     "To copy a cluster without its revisions, stop the writers and then put the --until key. The mirror exits with code 0 once\n" +
-    "the destination is complete. With --until, the mirror merges revisions to keep up, so the destination skips intermediate\n" +
+    "the destination is complete. It refuses a destination that has other keys below the prefix, and fails if a key is\n" +
+    "written after the --until key. With --until, the mirror merges revisions to keep up, so the destination skips intermediate\n" +
     "states. Only a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +
     '--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. "endpoints"\n' +
     'is the destination. "written" includes replaced and unchanged keys. With --rev, "deleted" counts the keys deleted at\n' +
@@ -96,7 +97,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     if (values["keep-revisions"]) return await this.keepRevisions(address, values);
     const move = parseKeyMove(values);
     checkFlags(values, move);
-    if (isStderrInteractive()) await warnOfUnevenPrefixes(move);
+    checkEvenPrefixes(move);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     if (values["dry-run"]) {
       await using source = await this.connect("report");
@@ -116,6 +117,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     const { Mirror } = await import("../transfer/mirror.js");
     const mirror = new Mirror({ source, destination }, plan);
     await runWithProgress(mirror, plan);
+    await mirror.checkNothingMissed();
     await summarize(source, mirror);
   }
 
@@ -192,9 +194,6 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
     await writeError(
       `Passwords were not copied. Set the passwords of ${names} at the destination before you run 'auth enable' there.`,
     );
-  }
-  if (await mirror.hasMissedChanges()) {
-    await writeError(`Warning: the source changed after revision ${revision}, and those changes were not copied`);
   }
 }
 

@@ -14,11 +14,11 @@ import type { Session } from "../session/session.js";
 export default class Revert extends BaseCommand<typeof Revert> {
   static override summary = "Restores keys to their values at an earlier revision";
   static override description =
-    "Restores the key's value at the target revision and shows the diff. If the key did not exist then, it is deleted.\n" +
+    "Restores the key's value at the target revision. If the key did not exist then, it is deleted. Shows the diff at a\n" +
+    "terminal or with --values, and otherwise the sizes.\n" +
     "Nothing is written if the key changes concurrently. The key keeps its current lease. A compacted revision needs --from-backup.\n\n" +
-    "A deleted key is restored with its old lease. It is skipped if that lease has ended, or if it was a lock or election\n" +
-    "key (named after its lease). A key in use by a lock or election is never deleted. A key that now has a different lease\n" +
-    "is skipped. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
+    "A key with a lease belongs to a running client, so it is neither deleted nor recreated. A key that now has a different\n" +
+    "lease is skipped too. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
     "With --prefix, deleted keys are restored, and newer keys are kept unless you pass --delete-new. The revert is atomic\n" +
     "if the server accepts it as one transaction (by default 128 keys and 1.5 MiB), up to 16 MiB or the --max-request-bytes\n" +
     "that you pass. A larger revert runs in batches, and its summary shows the number of transactions. If keys change\n" +
@@ -26,7 +26,7 @@ export default class Revert extends BaseCommand<typeof Revert> {
     "With --from-backup, the old keys are read from a backup, which is first restored into --temp-dir. --to and --at then\n" +
     "name a point of the backup, and --until still names a revision of the cluster. The point is printed to stderr.\n\n" +
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
-    'be kept, conflict, expired, lock, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
+    'be kept, conflict, released, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
   static override category = "keyValue";
   static override examples = [
@@ -38,14 +38,14 @@ export default class Revert extends BaseCommand<typeof Revert> {
   static override flags = {
     at: atFlag,
     "delete-new": Flags.boolean({ summary: "with --prefix, also delete keys created after the target revision" }),
-    "dry-run": Flags.boolean({ summary: "show the diff without writing" }),
+    "dry-run": Flags.boolean({ summary: "show the changes without writing" }),
     "from-backup": Flags.string({
       summary: "read the old keys from the backup at s3://BUCKET/PREFIX or file:///PATH",
       default: "",
     }),
     ...backupSourceFlags,
     "no-leases": Flags.boolean({
-      summary: "restore keys even if their lease has ended; deleted keys get no lease and never expire",
+      summary: "also restore keys that had a lease; deleted keys get no lease and never expire",
     }),
     prefix: Flags.boolean({ summary: "revert all keys with this prefix" }),
     rev: integer({ summary: "same as --to" }),
@@ -54,6 +54,7 @@ export default class Revert extends BaseCommand<typeof Revert> {
     until: integer({
       summary: "with --prefix, revert only the changes up to this revision, and skip keys changed after it",
     }),
+    values: Flags.boolean({ summary: "show a diff of the values; the default at a terminal" }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof Revert>): Promise<void> {
@@ -146,22 +147,20 @@ interface RevertOptions {
 
 async function revertOne(session: Session, { key, old, isDryRun, ignoresLeases }: RevertOptions): Promise<void> {
   const { apply, isSameValue } = await import("../../admin/keys/compare-and-swap.js");
-  const { skipReasons } = await import("../../admin/keys/revert-leases.js");
+  const { skipReason } = await import("../../admin/keys/revert-leases.js");
   const { reportChange, skipTexts, readKeyState } = await import("../keys/key-change-report.js");
   const before = await readKeyState(session, key);
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
-  const skipError = (reason: keyof typeof skipTexts): Failure => {
-    const remedy = reason === "held" ? "use 'del' to delete it anyway" : "use --no-leases to restore the value anyway";
-    return new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
-  };
   const modRevision = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, change.after))
     return await reportChange(session, change, { revision: modRevision, mode: "done" });
-  const [skipped] = await skipReasons(session.client, [change], session.deadline());
-  if (skipped !== undefined) throw skipError(skipped);
+  const reason = skipReason(change);
+  if (reason !== undefined) {
+    const remedy = reason === "held" ? "use 'del' to delete it anyway" : "use --no-leases to restore the value anyway";
+    throw new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
+  }
   if (isDryRun) return await reportChange(session, change, { revision: modRevision, mode: "dry-run" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
-    if (session.isError(error, "LeaseNotFound")) throw skipError("expired");
     if (!session.isError(error, "Conflict")) throw error;
     const problem = `${goQuote(key)} was changed concurrently, so nothing was written: check its value and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });

@@ -25,8 +25,7 @@ export function readKeyState(session: Session, key: Uint8Array, revision?: bigin
 /** Returns a line diff of two values. Single-line JSON is indented before the comparison. For binary values, only the sizes are shown. */
 export function changeLines(before: Uint8Array | undefined, after: Uint8Array | undefined): readonly string[] {
   const [old, next] = [before, after].map((value) => (value === undefined ? "" : readableText(value)));
-  if (old !== undefined && next !== undefined) return diffLines(...indentJsonPair(old, next));
-  return isSameValue(before, after) ? [] : [...sizeLine("-", before), ...sizeLine("+", after)];
+  return old === undefined || next === undefined ? sizeLines(before, after) : diffLines(...indentJsonPair(old, next));
 }
 
 /** Indents single-line JSON as the editor does, but only if both values are single-line JSON or empty. */
@@ -34,6 +33,20 @@ function indentJsonPair(before: string, after: string): [string, string] {
   const forms = [editedForm(before).text, editedForm(after).text] as const;
   const areBothJson = (before === "" || forms[0] !== before) && (after === "" || forms[1] !== after);
   return areBothJson ? [...forms] : [before, after];
+}
+
+/** Returns the diff of a change, or only its sizes. Unless `--values` is given, only a terminal gets the diff, because a log would keep it. */
+export function reportedLines(
+  session: Session,
+  before: Uint8Array | undefined,
+  after: Uint8Array | undefined,
+): readonly string[] {
+  const showsValues = session.given.get("values") ?? session.isHumanReadable;
+  return showsValues === true ? changeLines(before, after) : sizeLines(before, after);
+}
+
+function sizeLines(before: Uint8Array | undefined, after: Uint8Array | undefined): readonly string[] {
+  return isSameValue(before, after) ? [] : [...sizeLine("-", before), ...sizeLine("+", after)];
 }
 
 function sizeLine(mark: string, value: Uint8Array | undefined): readonly string[] {
@@ -56,7 +69,7 @@ export async function reportChange(
   const { key, before, after } = change;
   const isSame = isSameValue(before?.value, after);
   const outcome = isSame ? "unchanged" : after === undefined ? "deleted" : "written";
-  const lines = [...changeLines(before?.value, after), outcomeTexts[mode][outcome]];
+  const lines = [...reportedLines(session, before?.value, after), outcomeTexts[mode][outcome]];
   if (session.isHumanReadable)
     return await writeStyled(lines.map((line) => `${paintedLine(session, line)}\n`).join(""));
   const data = { key, outcome, revision, ...(mode === "dry-run" ? { dry_run: true } : {}) };
@@ -91,7 +104,7 @@ export async function revertPrefix(
   const plan = { ...rest, range: scanRange(prefix), onCommit };
   // No transaction is in flight while a key is printed. At other times, one may commit after an interruption.
   let isPrinting = false;
-  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
+  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, released: 0, held: 0, taken: 0 };
   const { isDryRun, revision: targetRevision } = plan;
   // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
   const advice = `To finish the revert, repeat the command with --to ${targetRevision}.`;
@@ -103,7 +116,7 @@ export async function revertPrefix(
     for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
       counts[outcome]++;
       const isDone = outcome === "written" || outcome === "deleted";
-      const lines = isDone ? changeLines(before?.value, after).filter((line) => !line.startsWith("@@")) : [];
+      const lines = isDone ? reportedLines(session, before?.value, after).filter((line) => !line.startsWith("@@")) : [];
       const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
       const text = (pen: TextFormatter): string => `${pen(key, "bold")}${outcomeNotes[outcome]}\n${shown}`;
       isPrinting = true;
@@ -122,13 +135,13 @@ export async function revertPrefix(
     const verdict = isDryRun ? "Dry run: " : counts.conflict === 0 ? "OK, " : "";
     const batches = committed.transactions > 1 ? `, in ${committed.transactions} transactions (not atomic)` : "";
     const text = isSame ? "No change" : `${verdict}${keys}${batches}`;
-    const skipped = counts.expired + counts.lock + counts.taken;
+    const skipped = counts.released + counts.taken;
     const note =
       skipped === 0
         ? ""
         : `; skipped ${formatCount(skipped, "key")} with a lease (use --no-leases to restore leased keys)`;
     const held =
-      counts.held === 0 ? "" : `; skipped ${formatCount(counts.held, "key")} in use by a lock or an election`;
+      counts.held === 0 ? "" : `; skipped ${formatCount(counts.held, "key")} in use by the holder of a lease`;
     const conflicts =
       counts.conflict === 0 ? "" : `; skipped ${formatCount(counts.conflict, "key")} that changed during the revert`;
     await session.print({ kind: "report", text: `${text}${note}${held}${conflicts}\n`, data: {} });
@@ -149,9 +162,8 @@ function reportingInterruption(warn: () => void): Disposable {
 }
 
 export const skipTexts = {
-  expired: "its lease has ended",
-  lock: "it belonged to a lock or an election, and nobody would release it if it were restored",
-  held: "a lock or an election is using it",
+  released: "it had a lease, and its owner may have released it",
+  held: "the holder of its lease is using it",
   taken: "it now belongs to another lease",
 } as const;
 
@@ -160,8 +172,7 @@ const outcomeNotes = {
   deleted: "",
   kept: ": kept, because it was created after the target revision (use --delete-new to delete it)",
   conflict: ": skipped, because it was changed concurrently",
-  expired: `: skipped, because ${skipTexts.expired}`,
-  lock: `: skipped, because ${skipTexts.lock}`,
+  released: `: skipped, because ${skipTexts.released}`,
   held: `: skipped, because ${skipTexts.held}`,
   taken: `: skipped, because ${skipTexts.taken}`,
 } as const;

@@ -20,6 +20,7 @@ import {
   indentedDiff,
   paintLine,
   shownLines,
+  sizeChange,
   textInView,
   type ValueDiff,
   type ValueText,
@@ -210,7 +211,8 @@ function valueText(
 }
 
 interface PrefixView extends Pick<HistoryView, "withDifferences" | "isHumanReadable"> {
-  readonly toText: ValueText;
+  /** Values are shown only if this is given. */
+  readonly toText: ValueText | undefined;
   readonly isHex: boolean;
 }
 
@@ -229,12 +231,14 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
     );
   }
   const { kind, before } = entry;
-  const diff = diffValues(plan.toText, key, { before, after: kind === "deleted" ? undefined : entry.value });
+  const after = kind === "deleted" ? undefined : entry.value;
+  const diff = plan.toText && diffValues(plan.toText, key, { before, after });
   const isUpdate = kind === "changed" && before !== undefined;
-  const summary = isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
+  const summary = diff && isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
   const text = (formatter: TextFormatter): string => {
     const { start, end } = headingParts(formatter, entry, plan.isHumanReadable ? timeText : formatUtc);
     const what = `${formatter(kind, changeStyles[kind])} ${formatter(plan.isHex ? key : escapeToOneLine(key), "bold")}`;
+    if (diff === undefined) return `${start}${what} ${sizeChange(before, after)}${end}`;
     if (summary !== undefined) {
       const advice = diff.suggestsDecoding === true ? indentedDiff(formatter, [], diff.note) : "";
       return `${start}${what}: ${formatter(escapeToOneLine(Buffer.from(summary)))}${end}${advice}`;
@@ -244,7 +248,8 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
       : shortDiff(formatter, diff);
     return start + what + end + lines;
   };
-  return { text, data: { key, ...changeData(entry), previous_value: before, summary, diff: diff.lines } };
+  const values = diff ? { previous_value: before, summary, diff: diff.lines } : { value: undefined };
+  return { text, data: { key, ...changeData(entry), size: after?.length, previous_size: before?.length, ...values } };
 }
 
 /** Formats the first changed lines, without context. Removed lines leave at least half of the space to added lines. */

@@ -8,6 +8,7 @@ import {
 } from "../../admin/values/decode-for-display.js";
 import { kubernetesObject } from "../../admin/values/kubernetes.js";
 import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { escapeControls, escapeToOneLine } from "../terminal/control-characters.js";
 import { type PairView, pairView } from "./decode-flag.js";
 import { hexBytes } from "./etcdctl-text.js";
@@ -97,6 +98,11 @@ function describeHiddenChange(value: Uint8Array, text: string): string {
     if (text.includes("\ufffd")) return "binary value changed";
   }
   return "the bytes differ, but the displayed value is the same";
+}
+
+/** Describes a change without disclosing the values. */
+export function sizeChange(before: Uint8Array | undefined, after: Uint8Array | undefined): string {
+  return `(${before && after ? `${before.length} -> ` : ""}${formatCount((after ?? before)?.length ?? 0, "byte")})`;
 }
 
 /** Returns the lines to print. Omits the first hunk header if the hunk starts at the first line. */

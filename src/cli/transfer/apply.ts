@@ -4,7 +4,7 @@ import { limits } from "../../admin/config/entries.js";
 import { Planner, type Step } from "../../admin/config/plan.js";
 import type { Config } from "../../admin/config/read-config.js";
 import type { ReadOptions } from "../../admin/config/read-options.js";
-import { type Batch, divide, PlanWriter } from "../../admin/config/write-plan.js";
+import { type Division, divide, PlanWriter } from "../../admin/config/write-plan.js";
 import { byteText } from "../../base/go/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
@@ -28,8 +28,9 @@ export interface ApplyOptions {
   readonly isDryRun: boolean;
   /** Whether to prompt before writing. */
   readonly asks: boolean;
-  /** Which values the plan shows. "masked" hides secrets, except in JSON output. */
-  readonly shown: "all" | "masked" | "none";
+  readonly showsValues: boolean;
+  /** Whether a plan may take several transactions. */
+  readonly allowsBatches: boolean;
 }
 
 /** Maximum number of changes that are listed at a terminal, except in a dry run. */
@@ -41,7 +42,8 @@ export async function applyConfig(session: Session, options: ApplyOptions): Prom
   const config = await loadConfig(input.parts, options.prefix, options.reading);
   const planner = await makePlan(session, { ...config, name: input.name }, options);
   const { counts, steps } = planner;
-  const batches = await withRequestLimit(session, input, (bytesMax) => divide(session, steps, bytesMax));
+  const division = await withRequestLimit(session, input, (bytesMax) => divide(session, steps, bytesMax));
+  const { batches, obstacle } = division;
   const data = { ...counts, transactions: batches.length };
   if (session.printer.format === "json") await warnOfOmissions(config);
   const text = (pen: TextFormatter): string =>
@@ -50,12 +52,16 @@ export async function applyConfig(session: Session, options: ApplyOptions): Prom
     await printReport(session, [{ text, data: { ...data, ...(options.isDryRun ? { dry_run: true } : {}) } }]);
     return steps.length;
   }
+  if (batches.length > 1 && !options.allowsBatches) {
+    const problem = `nothing was written, because the changes do not fit in one transaction: ${obstacle}`;
+    throw new Failure(ExitCode.Error, `${problem}; to write them in ${batches.length} transactions, add --non-atomic`);
+  }
   if (session.printer.format !== "json") await printReport(session, [{ text, data }]);
   const deletions = counts.deleted === 0 ? "" : `, which delete ${formatCount(counts.deleted, "key")}`;
   const description =
     steps.length === 1 && counts.deleted === 0 ? "Apply this change" : `Apply these changes${deletions}`;
   await requireConfirmation({ description, isConfirmed: !options.asks });
-  const { transactions, last: revision, undo } = await write(session, planner, { batches, prefix: options.prefix });
+  const { transactions, last: revision, undo } = await write(session, planner, { division, prefix: options.prefix });
   const result = (): string => `${resultText(steps.length, revision)}${undoText(undo)}\n`;
   await printReport(session, [{ text: result, data: { ...data, transactions, revision, undo } }]);
   return steps.length;
@@ -67,9 +73,9 @@ async function makePlan(
   { entries, name }: Config & { readonly name: string },
   options: ApplyOptions,
 ): Promise<Planner> {
-  const { prefix, prunes, isDryRun, shown } = options;
-  const toText = shown === "none" ? undefined : await valueTextFor(session, undefined);
-  const planner = new Planner(session, entries, { prefix, prunes });
+  const { prefix, prunes, isDryRun, showsValues } = options;
+  const toText = showsValues ? await valueTextFor(session, undefined) : undefined;
+  const planner = new Planner(session, entries, { prefix, prunes, isTraefik: options.reading.isTraefik });
   using _ = new ProgressLine(keyProgress("comparing", () => ({ done: planner.done, total: entries.length })));
   let allowance = session.isHumanReadable && !isDryRun ? listedMax : Number.POSITIVE_INFINITY;
   for await (const changes of planner.run()) {
@@ -84,7 +90,7 @@ async function makePlan(
     if (listed.length > 0)
       await printReport(
         session,
-        listed.map((change) => changeReport(session, change, { toText, masksSecrets: shown === "masked" })),
+        listed.map((change) => changeReport(session, change, toText)),
       );
   }
   if (allowance < 0) await printNote(session, `and ${-allowance} more; --dry-run lists every change`);
@@ -95,9 +101,9 @@ async function makePlan(
 async function write(
   session: Session,
   { steps, revision, isPrefixReadable }: Planner,
-  { batches, prefix }: { readonly batches: readonly Batch[]; readonly prefix: Uint8Array },
+  { division, prefix }: { readonly division: Division; readonly prefix: Uint8Array },
 ): Promise<{ readonly transactions: number; readonly last: bigint; readonly undo: string }> {
-  const writer = new PlanWriter(session, batches, revision);
+  const writer = new PlanWriter(session, division, revision);
   const { written } = writer;
   const undo = (): string => {
     const deletesNew = steps.some(({ modRevision }) => modRevision === 0n) ? ["--delete-new"] : [];

@@ -23,7 +23,11 @@ export const readFlags = {
       "yaml, json, toml, env, properties, csv, dir, or jsonl for an export; by default, detected from name and content",
     default: "",
   }),
-  layout: Flags.string({ summary: "traefik stores lists and empty maps as Traefik reads them", default: "" }),
+  layout: Flags.string({
+    summary: "traefik stores lists and empty maps as Traefik reads them, and checks the settings",
+    default: "",
+  }),
+  relative: Flags.boolean({ summary: "place the names below the prefix even if they begin with it, or with /" }),
 };
 
 /** Returns the format that `--format` names, or undefined if the flag is empty. Throws Failure (exit code 4) for an unknown format. */

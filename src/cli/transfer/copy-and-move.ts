@@ -8,11 +8,9 @@ import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
-import { warnOfUnevenPrefixes } from "./destination.js";
 
 /** Copies or moves the keys and prints their count. On failure, reports the progress so far and rethrows the Failure or RPC error. */
 export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
-  if (plan.range === "prefix") await warnOfUnevenPrefixes(plan.move);
   const ends = { cluster: session, destination };
   if (plan.mode === "write" && (await needsPrecheck(ends, plan))) await run(ends, { ...plan, mode: "dry-run" });
   const { counts } = await run(ends, plan);

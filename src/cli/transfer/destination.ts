@@ -14,7 +14,6 @@ import type { FlagValue, FlagValues, GlobalValues } from "../command-line/flags.
 import { badArguments } from "../failure.js";
 import type { Session, SessionConfig } from "../session/session.js";
 import { promptForPassword } from "../terminal/passwords.js";
-import { writeError } from "../terminal/streams.js";
 
 export const moveFlags = {
   "dest-prefix": Flags.string({ summary: "prefix that replaces --prefix at the destination", default: "" }),
@@ -30,16 +29,12 @@ export function parseKeyMove(values: FlagValues<typeof moveFlags> & { readonly p
   return { prefix: byteTextToBytes(prefix), destPrefix: byteTextToBytes(named === "" && !isStripped ? prefix : named) };
 }
 
-/**
- * Warns if one prefix ends in a slash and the other ends in a letter or digit. Such a mapping would drop or double a slash in every key.
- */
-export async function warnOfUnevenPrefixes(move: PrefixMapping): Promise<void> {
+/** Throws Failure (exit code 128) if one prefix ends in a slash and the other in a name, which would drop or double a slash in every key. */
+export function checkEvenPrefixes(move: PrefixMapping): void {
   const [from, to] = [byteText(move.prefix), byteText(move.destPrefix)];
   if (!(from.endsWith("/") && endsInName(to)) && !(to.endsWith("/") && endsInName(from))) return;
   const rest = from.endsWith("/") ? "x" : "/x";
-  await writeError(
-    `Warning: only one prefix ends in "/", so a key ${goQuote(from + rest)} becomes ${goQuote(to + rest)}`,
-  );
+  throw badArguments(`a key ${goQuote(from + rest)} would become ${goQuote(to + rest)}: end both prefixes with "/"`);
 }
 
 interface ComparisonPlan extends PrefixMapping {

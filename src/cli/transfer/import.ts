@@ -3,6 +3,7 @@
  * input is complete and has no conflicts. The second pass writes the records.
  */
 import { type InputFormat, withFormatAdvice } from "../../admin/config/detect-format.js";
+import { refuseStaleItems } from "../../admin/config/plan.js";
 import { toRecords } from "../../admin/config/read-config.js";
 import { type ReadOptions as ConfigOptions, checkReadOptions } from "../../admin/config/read-options.js";
 import { checkEntrySize } from "../../admin/config/write-plan.js";
@@ -51,6 +52,7 @@ export async function importFrom(
   const config = source.format === "jsonl" ? undefined : await loadConfig([source], plan.move.prefix, reading);
   if (config !== undefined) await warnOfOmissions(config);
   const entries = config?.entries;
+  if (entries !== undefined && reading.isTraefik) await refuseStaleItems(session, entries, plan.move);
   await withRequestLimit(session, source, (bytesMax) => entries?.forEach((entry) => checkEntrySize(entry, bytesMax)));
   const onEnd = (findings: Findings): void => {
     input.findings = findings;

@@ -1,10 +1,13 @@
 /** `make-mirror`: copies the keys of one cluster to another, then replicates every change. */
+import { startOfRevision } from "../../admin/changes/change.js";
+import { currentRevision, readChanges } from "../../admin/changes/change-log.js";
 import type { ClusterCalls } from "../../admin/connected-cluster.js";
+import { Comparison } from "../../admin/keys/compare-keys.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { AuthMirror } from "../../admin/transfer/users-and-roles.js";
-import { byteText } from "../../base/go/go-formats.js";
-import { keyText } from "../../base/keys/keys.js";
+import { byteText, goQuote } from "../../base/go/go-formats.js";
+import { keyBytes, keyText, prefixInterval } from "../../base/keys/keys.js";
 import { rawEventRevision } from "../../base/revisions/event-revision.js";
 import { bytes } from "../../client/index.js";
 import { keyRange } from "../command-line/argument-checks.js";
@@ -50,6 +53,7 @@ export const leaseSyncMs = 10_000;
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
   private readonly source: ClusterCalls["client"];
+  private readonly destination: ClusterCalls["client"];
   private readonly plan: MirrorPlan;
   private readonly writer: MirrorWriter;
   private readonly leases: LeaseMirror | undefined;
@@ -59,6 +63,7 @@ export class Mirror {
   constructor(ends: MirrorClusters, plan: MirrorPlan) {
     const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
+    this.destination = destination;
     this.plan = plan;
     this.writer = new MirrorWriter(destination.raw, plan.opsMax);
     const withIdle = plan.prefix.length === 0;
@@ -76,9 +81,10 @@ export class Mirror {
    * propagates read and write errors.
    */
   async run(): Promise<void> {
-    const { since } = this.plan;
+    const { since, until } = this.plan;
+    const checked = since === undefined && until !== undefined ? await this.refuseSurplus(until) : 0n;
     await this.auth?.run();
-    this.state.revision = since === undefined ? await this.copy() : since - 1n;
+    this.state.revision = since === undefined ? await this.copy(checked) : since - 1n;
     this.state.phase = "follow";
     await this.follow();
     await this.auth?.run();
@@ -97,21 +103,52 @@ export class Mirror {
     if (since === undefined) this.state.baseKeys = await this.source.count(scanRange(prefix), noDeadline);
   }
 
-  /**
-   * Whether the source has changed since the last mirrored revision. Returns false if the plan has no `until` key. Also returns false if
-   * the plan has a prefix, because writes outside the prefix advance the revision too.
-   */
-  async hasMissedChanges(): Promise<boolean> {
-    const { prefix, until } = this.plan;
-    if (prefix.length > 0 || until === undefined) return false;
-    const { header } = await this.source.list(until, noDeadline);
-    return header.revision > this.state.revision;
+  /** Throws Failure if a mirrored key was written after the `until` key. Leases may still expire, because their holders have stopped. */
+  async checkNothingMissed(): Promise<void> {
+    const from = this.state.revision + 1n;
+    const source = { client: this.source, intervals: [prefixInterval(keyText(this.plan.prefix))], options: noDeadline };
+    const span = { after: startOfRevision(from), before: startOfRevision((await currentRevision(source)) + 1n) };
+    for await (const part of readChanges(source, span)) {
+      for (const { key: name, kind, revision } of part.kind === "changes" ? part.changes : []) {
+        const key = keyBytes(name);
+        const deleted =
+          kind === "deleted"
+            ? await this.source.as(bytes).get(key, { ...noDeadline, revision: revision - 1n })
+            : undefined;
+        if (this.isMarker(key) || deleted?.lease !== undefined) continue;
+        const problem = `${goQuote(key)} changed at the source after the --until key, and that change was not copied`;
+        const advice = `stop the writers, run the command again with --rev ${from}, and put the --until key again`;
+        throw new Failure(ExitCode.Error, `${problem}: ${advice}`);
+      }
+    }
   }
 
-  /** Copies a snapshot of all keys and returns its revision. */
-  private async copy(): Promise<bigint> {
-    const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), noDeadline);
-    let revision = 0n;
+  /**
+   * Throws Failure if the destination has a key that the source lacks. The source may have deleted it since an earlier run, or it may belong
+   * to another application. Returns the source's revision that was compared.
+   */
+  private async refuseSurplus(until: Uint8Array): Promise<bigint> {
+    const { plan } = this;
+    const { revision } = (await this.source.list(until, noDeadline)).header;
+    const there = { client: this.destination, range: scanRange(plan.destPrefix), options: noDeadline };
+    if ((await this.destination.count(there.range, noDeadline)) === 0) return revision;
+    const here = { client: this.source, range: scanRange(plan.prefix), options: { ...noDeadline, revision } };
+    const rename = (key: Uint8Array): Uint8Array => destinationKey(plan, key) ?? key;
+    for await (const found of new Comparison(here, there, { rename }).run()) {
+      const key = found.find(({ difference }) => difference === "surplus")?.key;
+      if (key === undefined) continue;
+      const problem = `the destination has keys that the source does not have, such as ${goQuote(key)}`;
+      const advice =
+        "if an earlier run copied them, delete them there ('diff' lists them); otherwise use a --prefix that excludes them";
+      throw new Failure(ExitCode.Error, `${problem}: ${advice}`);
+    }
+    return revision;
+  }
+
+  /** Copies all keys at a revision, or at the latest for 0n. Returns that revision. */
+  private async copy(at: bigint): Promise<bigint> {
+    const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), { ...noDeadline, revision: at });
+    let revision = at;
     for await (const page of scan.pages()) {
       revision = page.revision;
       const puts = page.kvs.map(({ keyBytes: key, value, lease = 0n }) => ({ key, value, lease }));

@@ -3,12 +3,10 @@ import type { PlanCounts } from "../../admin/config/plan.js";
 import { type Config, describeBlanks } from "../../admin/config/read-config.js";
 import type { ReadOptions } from "../../admin/config/read-options.js";
 import type { KeyChange } from "../../admin/keys/compare-and-swap.js";
-import { hasSecret } from "../../admin/values/secrets.js";
-import { byteText } from "../../base/go/go-formats.js";
 import { keyBytes } from "../../base/keys/keys.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import type { OutputSettings, ReportItem, TextFormatter } from "../output/report.js";
-import { diffValues, indentedDiff, shownLines, type ValueText } from "../output/value-diff.js";
+import { diffValues, indentedDiff, shownLines, sizeChange, type ValueText } from "../output/value-diff.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 
 const marks = { create: ["+", "green"], change: ["~", "yellow"], delete: ["-", "red"] } as const;
@@ -17,21 +15,20 @@ const marks = { create: ["+", "green"], change: ["~", "yellow"], delete: ["-", "
 export function changeReport(
   output: OutputSettings,
   { key, before, after }: KeyChange,
-  { toText, masksSecrets }: { readonly toText: ValueText | undefined; readonly masksSecrets: boolean },
+  toText: ValueText | undefined,
 ): ReportItem {
   const action = after === undefined ? "delete" : before === undefined ? "create" : "change";
   const text = (pen: TextFormatter): string => {
     if (output.printer.format === "json") return "";
     const [mark, colour] = marks[action];
     const lease = before?.lease === undefined ? "" : " (keeps its lease)";
-    const heading = `${pen(mark, colour)} ${pen(output.values.hex ? key : escapeToOneLine(key), "bold")}${lease}\n`;
-    if (toText === undefined) return heading;
-    if (masksSecrets && hasSecret(byteText(key), [before?.value, after]))
-      return heading + indentedDiff(pen, [], "(hidden, because it looks like a secret; --values shows it)");
+    const heading = `${pen(mark, colour)} ${pen(output.values.hex ? key : escapeToOneLine(key), "bold")}${lease}`;
+    if (toText === undefined) return `${heading} ${sizeChange(before?.value, after)}\n`;
     const diff = diffValues(toText, key, { before: before?.value, after }, { hasDecodeFlag: false });
-    return heading + indentedDiff(pen, shownLines(diff), diff.note);
+    return `${heading}\n${indentedDiff(pen, shownLines(diff), diff.note)}`;
   };
-  return { text, data: { key, action, ...(toText && { before: before?.value, after }) } };
+  const sizes = { before_size: before?.value.length, after_size: after?.length };
+  return { text, data: { key, action, ...sizes, ...(toText && { before: before?.value, after }) } };
 }
 
 /** Returns the lines on what the files have besides keys with a written value. */
@@ -58,7 +55,7 @@ export function planText(
   const atomicity =
     transactions === 1
       ? "in one transaction"
-      : `in ${transactions} transactions (not atomic; an interrupted run can be repeated)`;
+      : `in ${transactions} transactions (not atomic, so it needs --non-atomic)`;
   return `${others}Plan: ${created} to create, ${changed} to change, ${deleted} to delete, ${unchanged} unchanged, ${atomicity}\n`;
 }
 

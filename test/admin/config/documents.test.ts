@@ -108,7 +108,7 @@ describe("a merge", () => {
       list: "[3]",
       name: "x",
     });
-    const numbered = await pairs({ base, later }, { layout: "traefik" });
+    const numbered = await pairs({ base, later }, { layout: "traefik-unchecked" });
     expect(Object.entries(numbered).filter(([name]) => name.startsWith("list"))).toEqual([["list/0", "3"]]);
   });
 });

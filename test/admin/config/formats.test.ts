@@ -111,12 +111,14 @@ describe("the mapping", () => {
     expect(pairsIn(await readConfig([source], Buffer.alloc(0)))).toEqual({ key: "a", value: "b" });
   });
 
-  it("places the keys below the prefix, and warns if they seem to have it already", async () => {
+  it("places the keys below the prefix, and refuses names that seem to have it already", async () => {
     expect(await read("yaml", "a: 1", "/c/")).toMatchObject({ entries: [{ name: "/c/a" }], warnings: [] });
     for (const name of ["/c/a", "/a"]) {
-      const { warnings } = await read("csv", `key,value\n${name},1`, "/c/");
-      expect(warnings).toEqual([expect.stringContaining(`"${name}" becomes "/c/${name}"`)]);
+      const text = `key,value\n${name},1`;
+      await expect(read("csv", text, "/c/")).rejects.toThrow(`"${name}" would become "/c/${name}"`);
+      expect((await read("csv", text, "/c/", { isRelative: true })).entries).toMatchObject([{ name: `/c/${name}` }]);
     }
+    await expect(read("yaml", "/c/a: 1\nb: 2", "/c/")).rejects.toThrow('"/c/a" would become');
   });
 });
 

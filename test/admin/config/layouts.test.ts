@@ -63,22 +63,36 @@ describe("--layout traefik", () => {
     expect(Object.values(pairsIn(await read("yaml", text, "", layout))).join()).toBe("2000000,16,-8,010,0,1_a,08");
   });
 
-  it.each(["services: {a: {failover: {healthCheck: {}}}}", "serversTransports: {a: {spiffe: {}}}"])(
-    "refuses %s, which no key can express",
-    async (text) => {
-      await expect(read("yaml", `http: {${text}}`, "", layout)).rejects.toThrow("Traefik cannot read an empty");
-    },
-  );
+  const checked = { ...layout, checksTraefik: true };
 
-  it("warns of what Traefik reads differently from keys than from a file", async () => {
-    expect(
-      (await read("yaml", "a: ['x,y']\nb: {404: c}\nhttp: {routers: {a/b: {rule: '{{ x }}'}}}", "", layout)).warnings,
-    ).toEqual([
-      expect.stringContaining('an item of "a" has a comma'),
-      expect.stringContaining('Traefik reads "b/404" as an item of a list'),
-      expect.stringContaining('Traefik reads "http/routers/a/b" as nested settings'),
-      expect.stringContaining('Traefik reads "http/routers/a/b/rule" as plain text'),
-    ]);
+  it.each([
+    ["traefik/", JSON.stringify(file)],
+    ["", JSON.stringify({ traefik: file })],
+    ["a/b/http/", JSON.stringify(file.http)],
+    ["traefik/", "HTTP: {middlewares: {a: {plugin: {p: {any: [{thing: 1}]}}}, b: {retry: {initialInterval: 1m30s}}}}"],
+  ])("accepts valid settings below %j: %s", async (prefix, text) => {
+    expect((await read("yaml", text, prefix, checked)).entries).not.toEqual([]);
+  });
+
+  it("refuses a file without Traefik's root key", async () => {
+    await expect(read("json", JSON.stringify(file), "", checked)).rejects.toThrow("a --prefix such as traefik/");
+  });
+
+  it.each([
+    ["entryPoints: {web: {address: ':80'}}", 'no setting "t/entryPoints": expected http'],
+    ["http: {routers: {a: {rules: x}}}", 'no setting "t/http/routers/a/rules"'],
+    ["http: {routers: {a/b: {rule: x}}}", 'no setting "t/http/routers/a/b"'],
+    ["http: {routers: {404: {rule: x}}}", 'no setting "t/http/routers/404"'],
+    ["http: {routers: {a: {priority: high}}}", "needs an integer"],
+    ["http: {middlewares: {a: {headers: {frameDeny: yes}}}}", "needs true or false"],
+    ["http: {middlewares: {a: {retry: {initialInterval: 1d}}}}", "needs a duration"],
+    ["http: {services: {a: {loadBalancer: {servers: [http://a]}}}}", "needs settings below"],
+    ["http: {services: {a: {failover: {healthCheck: {}}}}}", "needs settings below"],
+    ["http: {routers: {a: {entryPoints: ['x,y']}}}", "has a comma"],
+    ["http: {routers: {a: {rule: '{{ x }}'}}}", "has a template"],
+  ])("refuses %s, unless the layout is unchecked", async (text, problem) => {
+    await expect(read("yaml", text, "t/", checked)).rejects.toThrow(problem);
+    await read("yaml", text, "t/", layout);
   });
 });
 
@@ -184,7 +198,9 @@ describe.each(["yaml", "json"] as const)("an export as %s", (format) => {
         const text = await formatConfig(format, entries, layout);
         expect(await detectFormat(`config.${format}`, chunksOf(text)())).toBe(format);
         const stored = Object.entries(pairs).map(([name, value]) => [`p/${name}`, value]);
-        expect(pairsIn(await read(format, text, "p/", layout))).toEqual(Object.fromEntries(stored));
+        expect(pairsIn(await read(format, text, "p/", { ...layout, isRelative: true }))).toEqual(
+          Object.fromEntries(stored),
+        );
       });
       await fc.assert(property, { numRuns: 500, examples: [[{ "kvs/0/a": "" }]] });
     },

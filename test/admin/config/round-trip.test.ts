@@ -19,6 +19,7 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
+const relative = { isRelative: true };
 const prefix = "p/";
 const toEntries = (store: readonly (readonly [string, Buffer])[]): ConfigEntry[] =>
   store.map(([name, value]) => ({ name, value, origin: prefix + name }));
@@ -33,9 +34,9 @@ it.each([
   const property = fc.asyncProperty(stores(names, values), async (store) => {
     const text = await formatConfig(format, toEntries(store));
     expect(await detectFormat(`config.${format}`, chunksOf(text)())).toBe(format);
-    expect(asStore((await read(format, text, prefix)).entries)).toEqual(store);
+    expect(asStore((await read(format, text, prefix, relative)).entries)).toEqual(store);
     // Git may convert the line endings.
-    expect(asStore((await read(format, text.replaceAll("\n", "\r\n"), prefix)).entries)).toEqual(store);
+    expect(asStore((await read(format, text.replaceAll("\n", "\r\n"), prefix, relative)).entries)).toEqual(store);
   });
   await fc.assert(property, { numRuns: 2_000 });
 });
@@ -46,7 +47,7 @@ it.each([[["key", "value"]], [["Value"]], [["code", "message"]], [["$config", "k
     const store = names.map((name) => [name, Buffer.from("a")] as const);
     const text = await formatConfig("json", toEntries(store));
     expect(await detectFormat("-", chunksOf(text)())).toBe("json");
-    expect(asStore((await read("json", text, prefix)).entries)).toEqual(store);
+    expect(asStore((await read("json", text, prefix, relative)).entries)).toEqual(store);
   },
 );
 
@@ -57,7 +58,11 @@ it("reads back what it wrote as a folder, and writes nothing outside the folder"
   const property = fc.asyncProperty(stores(anyName, anyValue), async (store) => {
     await rm(name, { recursive: true, force: true });
     await writeFolder(name, toEntries(store), new AbortController().signal);
-    const { entries } = await readConfig([{ name, format: "dir", chunks: chunksOf("") }], Buffer.from(prefix));
+    const { entries } = await readConfig(
+      [{ name, format: "dir", chunks: chunksOf("") }],
+      Buffer.from(prefix),
+      relative,
+    );
     expect(asStore(entries)).toEqual(store);
     expect([await readdir(directory), await readdir(parent)]).toEqual([["a"], ["neighbour", "out"]]);
   });
@@ -71,7 +76,8 @@ it.each(["json", "env"] as const)("either holds any key as %s, or refuses it by 
       expect(error.message).toContain(`cannot write the key ${quoteName(prefix + name)}: `);
       refused++;
     });
-    if (text !== undefined) expect(asStore((await read(format, text, prefix)).entries)).toEqual([[name, value]]);
+    if (text !== undefined)
+      expect(asStore((await read(format, text, prefix, relative)).entries)).toEqual([[name, value]]);
   });
   await fc.assert(property, { numRuns: 1_000 });
   expect(refused).toBeGreaterThan(10);

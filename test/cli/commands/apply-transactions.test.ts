@@ -1,7 +1,7 @@
 /** Tests how `apply` writes: server limits, concurrent writers, lost responses, interruptions and permissions. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { appendFile, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -46,11 +46,13 @@ const undoWords = (output: string): string[] => /litectl (revert .*)/.exec(outpu
 describe.each(serverTargets)("with $name", ({ program }) => {
   it.each([
     { server: [], keys: 128, size: 1, flags: [], count: 1 },
-    { server: [], keys: 129, size: 1, flags: [], count: 2 },
+    { server: [], keys: 129, size: 1, flags: [], count: 1 },
+    { server: [], keys: 5_000, size: 1, flags: [], count: 1 },
     { server: [], keys: 128, size: 12_000, flags: [], count: 1 },
-    { server: [], keys: 3, size: 1_000_000, flags: [], count: 3 },
+    { server: [], keys: 3, size: 1_000_000, flags: ["--non-atomic"], count: 3 },
     { server: ["--max-txn-ops=1000"], keys: 1_000, size: 1, flags: [], count: 1 },
-    { server: ["--max-txn-ops=40"], keys: 100, size: 1, flags: [], count: 4 },
+    { server: ["--max-txn-ops=40"], keys: 100, size: 1, flags: [], count: 1 },
+    { server: ["--max-txn-ops=10"], keys: 32, size: 1, flags: ["--non-atomic"], count: 4 },
     {
       server: ["--max-request-bytes=8000000"],
       keys: 2,
@@ -79,7 +81,10 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     const { exitCode, stderr } = await litectl(await applying(member.endpoint, 100, "x".repeat(1_000)));
     expect([exitCode, await client.count({ all: true })]).toEqual([1, 0]);
     expect(stderr).toMatch(/^Nothing was written.\n.*pass the server's limit as --max-request-bytes/s);
-    await litectl(await applying(member.endpoint, 200, "x".repeat(1_000)));
+    const large = await applying(member.endpoint, 200, "x".repeat(10_000));
+    expect(await litectl(large)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("add --non-atomic") });
+    expect([(await litectl([...large, "--dry-run"])).exitCode, await client.count({ all: true })]).toEqual([0, 0]);
+    await litectl([...large, "--non-atomic"]);
     expect(await client.count({ all: true })).toBe(200);
   });
 
@@ -87,7 +92,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     await using member = await Member.create(program);
     await member.start(["--max-txn-ops=2"]);
     await using client = createClient({ endpoints: member.endpoint });
-    const argv = await applying(member.endpoint, 100_000);
+    const argv = [...(await applying(member.endpoint, 100_000)), "--non-atomic"];
     const child = spawn(built.command, [...built.args, ...argv], { stdio: ["ignore", "ignore", "pipe"] });
     const [report, closed] = [text(child.stderr), once(child, "close")];
     await expect.poll(() => client.count({ all: true }), { timeout: 60_000 }).toBeGreaterThan(0);
@@ -97,7 +102,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     expect(await report).toMatch(
       new RegExp(`^${count} of 100000 changes were written. Run the command again.*\n.*litectl revert`),
     );
-    const { stdout } = await litectl(await applying(member.endpoint, count + 100));
+    const { stdout } = await litectl([...(await applying(member.endpoint, count + 100)), "--non-atomic"]);
     expect(stdout).toMatch(/Applied 100 changes/);
   });
 
@@ -106,7 +111,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     await member.start(["--max-txn-ops=2"]);
     await using client = createClient({ endpoints: member.endpoint });
     await using proxy = await startTcpProxy(`http://${member.endpoint}`);
-    const argv = [...(await applying(proxy.endpoint, 100_000)), "--command-timeout=5s"];
+    const argv = [...(await applying(proxy.endpoint, 100_000)), "--command-timeout=5s", "--non-atomic"];
     const child = spawn(built.command, [...built.args, ...argv], { stdio: ["ignore", "ignore", "pipe"] });
     const report = text(child.stderr);
     await expect.poll(() => client.count({ all: true }), { timeout: 60_000 }).toBeGreaterThan(0);
@@ -142,20 +147,39 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     expect(stdout).toMatch(/Applied 3 changes.* --user owner\n$/s);
     await litectl([...undoWords(stdout), "--password", "hunter2"]);
     expect((await as("checker", "--dry-run")).stdout).toContain("3 to create");
+    await litectl([
+      "role",
+      "grant-permission",
+      "owner",
+      "readwrite",
+      "c/z",
+      "--user=root:hunter2",
+      "--endpoints",
+      member.endpoint,
+    ]);
+    await applying(member.endpoint, 200);
+    await appendFile(join(directory, "config.env"), "z=v\n");
+    expect((await as("owner")).stderr).toMatch(/may not read all keys between .* add --non-atomic/);
   });
 });
 
 onServers((server) => {
   /** Plans to store "new" in the keys with pruning, and returns a writer whose transactions pass through `send`. */
-  async function planned(keys: readonly string[], send = (txn: () => Promise<unknown>) => txn()): Promise<PlanWriter> {
+  async function planned(
+    keys: readonly string[],
+    send = (txn: () => Promise<unknown>) => txn(),
+    bytesMax = defaultRequestBytesMax,
+  ): Promise<PlanWriter> {
     const cluster = toClusterCalls(server.client);
     const entries = keys.map((key) => ({ name: `c/${key}`, value: Buffer.from("new"), origin: 1 }));
     const planner = new Planner(cluster, entries, { prefix: Buffer.from("c/"), prunes: true });
     for await (const _ of planner.run());
     const store = server.client.as(bytes);
     const txn = (...args: Parameters<typeof store.txn>) => send(() => store.txn(...args));
-    const client = { as: () => ({ txn, getMany: store.getMany.bind(store) }) } as unknown as EtcdClient;
-    const batches = await divide(cluster, planner.steps, defaultRequestBytesMax);
+    const client = {
+      as: () => ({ txn, getMany: store.getMany.bind(store), list: store.list.bind(store) }),
+    } as unknown as EtcdClient;
+    const batches = await divide(cluster, planner.steps, bytesMax);
     return new PlanWriter(toClusterCalls(client), batches, planner.revision);
   }
   const never = new AbortController().signal;
@@ -174,12 +198,81 @@ onServers((server) => {
     expect([await server.pairs(), writer.written.keys]).toEqual([pairs, 0]);
   });
 
+  const fill = async (): Promise<void> => {
+    for (const key of ["c/k000000", "c/k000100", "c/k000150x"]) await server.client.put(key, "old");
+  };
+
+  describe("a nested transaction", () => {
+    const keys = names(200);
+
+    it.each([
+      ["created", "c/k000199", (key: string) => server.client.put(key, "theirs")],
+      ["changed", "c/k000100", (key: string) => server.client.put(key, "theirs")],
+      ["deleted", "c/k000100", (key: string) => server.client.delete(key)],
+      ["deleted", "c/k000000", (key: string) => server.client.delete(key)],
+      ["given a lease", "c/k000150x", (key: string) => server.client.put(key, "old", { ttl: 600 })],
+    ])("writes nothing if a key was %s after the plan: %s", async (_, key, interfere) => {
+      await fill();
+      const writer = await planned(keys);
+      await interfere(key);
+      const pairs = await server.pairs();
+      await expect(writer.run(never)).rejects.toThrow(`"${key}" changed after the plan was made`);
+      expect([await server.pairs(), writer.written.keys, writer.written.isUncertain]).toEqual([pairs, 0, false]);
+    });
+
+    it("commits although other keys between its own are written before every attempt", async () => {
+      await fill();
+      const writer = await planned(keys, async (txn) => {
+        for (const key of ["c/k000010-up", "c/k000120-up"]) await server.client.put(key, "up");
+        return await txn();
+      });
+      await writer.run(never);
+      const { kvs } = await server.client.list({ prefix: "c/" }, { modRevision: { min: writer.written.last } });
+      expect([kvs.length, await server.client.count({ all: true }), writer.written.transactions]).toEqual([
+        200, 202, 1,
+      ]);
+    });
+
+    it("writes all keys or none while puts and deletes race with it, and overwrites none of them", async () => {
+      for (let round = 0; round < 24; round++) {
+        await server.client.delete({ all: true });
+        await fill();
+        const key = ["c/k000100", "c/k000000", "c/k000199"][round % 3] as string;
+        const writer = await planned(keys);
+        const race = async (): Promise<void> => {
+          for (let at = 0; at < round >> 2; at++) await server.client.put(`c/k00001${at}-up`, "up");
+          await (round % 2 === 0 ? server.client.put(key, "theirs") : server.client.delete(key));
+        };
+        const [error] = await Promise.all([writer.run(never).catch(String), race()]);
+        const { kvs } = await server.client.list({ prefix: "c/" });
+        const ours = kvs.filter(({ value }) => value === "new");
+        const found = kvs.find((kv) => kv.key === key)?.value;
+        // The deletion of a key that does not exist yet is no write.
+        if (round % 2 === 0 || key !== "c/k000199") expect(found).toBe(round % 2 === 0 ? "theirs" : undefined);
+        if (error === undefined) expect(ours.length).toBe(found === "new" ? 200 : 199);
+        else expect([error, ours]).toEqual([expect.stringContaining(`"${key}" changed after the plan`), []]);
+        expect(ours.filter(({ modRevision }) => modRevision !== writer.written.last)).toEqual([]);
+      }
+    });
+
+    it("is recognized as committed if its response is lost", async () => {
+      await fill();
+      const writer = await planned(keys, (txn) => txn().then(() => Promise.reject(lost)));
+      await writer.run(never);
+      const revision = await server.revisionOf("c/k000100");
+      expect(writer.written).toMatchObject({ keys: 201, first: revision, last: revision });
+    });
+  });
+
+  /** Too small for a nested transaction of 129 changes. */
+  const smallRequest = 256 + 64 * (2 * "c/k000000".length + "new".length + 48);
+
   it("deletes nothing unless every put of a large plan has succeeded", async () => {
     await server.client.put("c/a", "old");
-    const writer = await planned(names(256));
+    const writer = await planned(names(256), undefined, smallRequest);
     await server.client.put("c/k000200", "theirs");
     await expect(writer.run(never)).rejects.toThrow('"c/k000200" changed');
-    expect([writer.written.keys, await server.client.count({ all: true })]).toEqual([128, 130]);
+    expect([writer.written.keys, await server.client.count({ all: true })]).toEqual([192, 194]);
     expect((await server.client.get("c/a"))?.value).toBe("old");
   });
 
@@ -203,10 +296,14 @@ onServers((server) => {
   it("keeps the undo range at its own first write if the response to a later deletion is lost", async () => {
     await server.client.put("c/a", "old");
     let sent = 0;
-    const writer = await planned(names(128), (txn) => (++sent === 1 ? txn() : txn().then(() => Promise.reject(lost))));
+    const writer = await planned(
+      names(128),
+      (txn) => (++sent <= 2 ? txn() : txn().then(() => Promise.reject(lost))),
+      smallRequest,
+    );
     const { header } = await server.client.put("c/theirs", "after the plan");
     await writer.run(never);
-    expect(writer.written).toMatchObject({ transactions: 2, first: header.revision + 1n, last: header.revision + 2n });
+    expect(writer.written).toMatchObject({ transactions: 3, first: header.revision + 1n, last: header.revision + 3n });
   });
 
   it("reports an unknown outcome if the request may still arrive", async () => {

@@ -45,21 +45,21 @@ onServers((server) => {
   const after = ["/c/db/host=pg-1", "/c/db/port=6432", "/c/new=007", "/c2=outside"];
 
   describe("the plan", () => {
-    it("shows a diff of the values in a dry run, which writes nothing", async () => {
+    it("shows sizes, or with --values a diff, in a dry run, which writes nothing", async () => {
       const apply = await drifted();
       const start = await revision();
-      expect(await server.output(...apply, "--prune", "--dry-run")).toBe(
+      expect(await server.output(...apply, "--prune", "--dry-run", "--values")).toBe(
         "~ /c/db/port\n  -5432\n  +6432\n+ /c/new\n  +007\n- /c/old\n  -x\n" +
           "Plan: 1 to create, 1 to change, 1 to delete, 1 unchanged, in one transaction\n",
       );
-      expect(await server.output(...apply, "--dry-run", "--values=false")).toBe(
-        "~ /c/db/port\n+ /c/new\nNot in the file: 1 key below the prefix, kept without --prune\n" +
+      expect(await server.output(...apply, "--dry-run")).toBe(
+        "~ /c/db/port (4 -> 4 bytes)\n+ /c/new (3 bytes)\nNot in the file: 1 key below the prefix, kept without --prune\n" +
           "Plan: 1 to create, 1 to change, 0 to delete, 1 unchanged, in one transaction\n",
       );
-      expect(await server.jsonLines(...apply, "--prune", "--dry-run")).toEqual([
-        { key: "/c/db/port", action: "change", before: "5432", after: "6432" },
-        { key: "/c/new", action: "create", after: "007" },
-        { key: "/c/old", action: "delete", before: "x" },
+      expect(await server.jsonLines(...apply, "--prune", "--dry-run", "--values")).toEqual([
+        { key: "/c/db/port", action: "change", before_size: 4, after_size: 4, before: "5432", after: "6432" },
+        { key: "/c/new", action: "create", after_size: 3, after: "007" },
+        { key: "/c/old", action: "delete", before_size: 1, before: "x" },
         { created: 1, changed: 1, deleted: 1, unchanged: 1, kept: 0, transactions: 1, dry_run: true },
       ]);
       expect(await revision()).toBe(start);
@@ -78,20 +78,24 @@ onServers((server) => {
       expect(output).toMatch(/^~ a\n {3}v\n {2}\+\n {2}\(adds a final line feed\)\nPlan: .*\nApplied/);
     });
 
-    it("masks secrets unless --values is given, but not in JSON", async () => {
-      await fill({ "/db/password": "hunter2", "/gone": "postgres://ada:hunter2@pg/", "/old/token": "hunter2" });
-      const path = await file("s.yaml", "db: {password: hunter3, host: pg}\nusers: [{secret: hunter3}]");
-      const apply = ["apply", "-f", path, "--prefix=/", "--prune", "--dry-run"];
-      const masked = await server.output(...apply);
-      expect([masked.includes("hunter"), masked.includes("  +pg\n")]).toEqual([false, true]);
-      expect((await server.output(...apply, "--values")).match(/hunter/g)).toHaveLength(5);
-      expect(await server.jsonLines(...apply)).toContainEqual({
-        key: "/db/password",
-        action: "change",
-        before: "hunter2",
-        after: "hunter3",
-      });
-    });
+    it.each(["simple", "json"])(
+      "prints no value outside a terminal with -w %s, nor do its history and undo",
+      async (format) => {
+        await fill({ "/c/a": "hunter1", "/c/gone": "hunter2" });
+        const apply = ["apply", "-f", await file("s.yaml", "a: hunter3\nb: hunter4"), "--prefix=/c/", "--prune"];
+        const [start, outputs] = [await revision(), [] as string[]];
+        for (const argv of [
+          [...apply, "--dry-run"],
+          [...apply, "--yes"],
+          ["history", "--prefix", "/c/", `--from-rev=${start}`],
+          ["revert", "/c/a", `--to=${start}`, "--dry-run"],
+          ["revert", "--prefix", "/c/", `--to=${start}`, "--delete-new"],
+        ])
+          outputs.push(await server.output(...argv, "-w", format));
+        expect(outputs.join("")).not.toContain("hunter");
+        expect(outputs[2]).toContain(format === "json" ? '"size":7,"previous_size":7' : "changed /c/a (7 -> 7 bytes)");
+      },
+    );
 
     it("merges files, counts blank and null values, names empty maps, and deletes a null key only with --prune", async () => {
       await fill({ "/c/gone": "1" });
@@ -122,7 +126,7 @@ onServers((server) => {
 
     it("cannot be forged by a key or a value", async () => {
       const path = await file("odd.json", JSON.stringify({ "a\nNo changes": "b\u001b[2J", c: "d\r\n::error::e" }));
-      const lines = (await server.output("apply", "-f", path, "--dry-run")).split("\n");
+      const lines = (await server.output("apply", "-f", path, "--dry-run", "--values")).split("\n");
       expect(lines.filter((line) => !line.startsWith("  "))).toEqual([
         "+ a\\x0aNo changes",
         "+ c",
@@ -150,7 +154,7 @@ onServers((server) => {
       const apply = await drifted();
       const [start, untouched] = [await revision(), await server.revisionOf("/c/db/host")];
       expect(await server.output(...apply, "--prune", "--yes")).toBe(
-        "~ /c/db/port\n+ /c/new\n- /c/old\nPlan: 1 to create, 1 to change, 1 to delete, 1 unchanged, in one transaction\n" +
+        "~ /c/db/port (4 -> 4 bytes)\n+ /c/new (3 bytes)\n- /c/old (1 byte)\nPlan: 1 to create, 1 to change, 1 to delete, 1 unchanged, in one transaction\n" +
           `Applied 3 changes at revision ${start + 1n}\nTo undo this, until the next compaction: ` +
           `litectl revert --prefix /c/ --to ${start} --until ${start + 1n} --delete-new --endpoints ${server.endpoint}\n`,
       );
@@ -183,12 +187,38 @@ onServers((server) => {
       },
     );
 
+    it("replaces a stored list of Traefik without --prune, in any spelling, and keeps other settings", async () => {
+      await fill({
+        "t/http/routers/a/entrypoints/0": "x",
+        "t/http/routers/a/middlewares/0": "x",
+        "t/http/routers/a/rule": "kept",
+        "t/http/services/a/loadBalancer/servers": "",
+        "t/http/services/a/loadBalancer/servers/0/weight": "2",
+        "t/http/services/a/loadBalancer/servers/1/url": "retired",
+      });
+      const text =
+        "http: {routers: {a: {entryPoints: [w], middlewares: []}}, services: {a: {loadBalancer: {servers: [url: u]}}}}";
+      const argv = [await file("t.yaml", text), "--prefix=t/", "--layout=traefik"];
+      const stored = await server.pairs();
+      const { exitCode, stderr } = await server.run("import", ...argv, "--existing=overwrite");
+      expect([exitCode, await server.pairs()]).toEqual([1, stored]);
+      expect(stderr).toContain('replaces "t/http/routers/a/entrypoints/0", but an import deletes no keys');
+      await server.output("apply", "-f", ...argv);
+      await server.output("import", ...argv);
+      expect(await server.pairs()).toEqual([
+        "t/http/routers/a/entryPoints/0=w",
+        "t/http/routers/a/middlewares=",
+        "t/http/routers/a/rule=kept",
+        "t/http/services/a/loadBalancer/servers/0/url=u",
+      ]);
+    });
+
     it("never prunes a key with a lease, and keeps the lease of a key that it changes", async () => {
       const { id: lease } = await server.client.leases.grant(600);
       for (const key of ["/c/listed", "/c/worker"]) await server.client.put(key, "old", { lease });
       const path = await file("lease.yaml", "listed: new");
       expect(await server.output("apply", "-f", path, "--prefix", "/c/", "--prune", "--yes")).toContain(
-        "~ /c/listed (keeps its lease)\nNot in the file: 1 key with a lease, never pruned\n",
+        "~ /c/listed (keeps its lease) (3 -> 3 bytes)\nNot in the file: 1 key with a lease, never pruned\n",
       );
       expect((await server.client.list({ all: true })).kvs).toMatchObject([
         { value: "new", lease },
@@ -200,6 +230,7 @@ onServers((server) => {
       [["--prune"], 128, "--prune requires --yes"],
       [["--prune", "--yes", "--prefix="], 128, "--prune requires --prefix"],
       [["--prefix=/c"], 128, 'must end in a separator such as "/": use /c/'],
+      [["--layout=traefik"], 3, 'Traefik 3.7 has no setting "/c/db"'],
       [["--exit-code"], 128, "--exit-code requires --dry-run"],
       [["-f", "other.yaml"], 1, "open other.yaml: no such file"],
       [["other.yaml"], 128, "after its own -f"],
@@ -313,7 +344,7 @@ onServers((server) => {
       ["jsonl", anyName, anyValue],
     ] as const)("as %s changes nothing when applied, and restores the keys", async (format, names, values) => {
       const path = join(directory, `round-trip.${format}`);
-      const apply = ["apply", "-f", path, "--prefix", "/p/", "--prune", "--yes"];
+      const apply = ["apply", "-f", path, "--prefix", "/p/", "--prune", "--yes", "--relative"];
       const property = fc.asyncProperty(stores(names, values), async (store) => {
         await Promise.all([server.client.delete({ all: true }), rm(path, { recursive: true, force: true })]);
         await Promise.all(
@@ -347,7 +378,7 @@ onServers((server) => {
 
     it.each([
       [[], ["--lists"], '/c/a/list=["x",1]'],
-      [["--layout=traefik"], ["--layout=traefik"], "/c/a/list/1=1"],
+      [["--layout=traefik-unchecked"], ["--layout=traefik"], "/c/a/list/1=1"],
       [["--depth=1"], ["--depth=1"], '/c/a={"list":["x",1]}'],
     ])("gives back a file that was applied with %j over a longer list", async (applyFlags, exportFlags, lastPair) => {
       const text = "a:\n  list:\n    - x\n    - 1\n";

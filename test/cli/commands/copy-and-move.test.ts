@@ -67,22 +67,26 @@ onServers((server) => {
     expect(await pairs()).toEqual([`b/1=${whole}`, "b/2=small", "c/1=theirs"]);
   });
 
-  it("keeps the trailing slash of a prefix, and warns about a doubled slash", async () => {
+  it("keeps the trailing slash of a prefix, and refuses a source prefix that would match its neighbours", async () => {
     await server.client.put("dev/host", "pg");
     await expect(run("copy", "--prefix", "dev/", "old-")).resolves.toEqual(succeeded("Copied 1 key\n"));
     await expect(run("copy", "--prefix", "dev/", "tést")).resolves.toEqual(succeeded("Copied 1 key\n"));
     await expect(run("move", "--prefix", "dev/", "qa")).resolves.toEqual(succeeded("Moved 1 key\n"));
     expect(await pairs()).toEqual(["old-host=pg", "qa/host=pg", "tést/host=pg"]);
-    const { stderr } = await run("copy", "--prefix", "qa", "prod/", "--dry-run");
-    expect(stderr).toBe('Warning: only one prefix ends in "/", so a key "qa/x" becomes "prod//x"\n');
+    for (const command of ["copy", "move"]) {
+      for (const to of ["prod", "prod/"]) {
+        const stderr = expect.stringContaining("use qa/ prod/");
+        expect(await run(command, "--prefix", "qa", to)).toMatchObject({ exitCode: 128, stderr });
+      }
+    }
   });
 
   it("rejects prefixes that overlap so that a key would be transferred twice", async () => {
     await server.client.put("a/a/a/1", "x");
     for (const [from = "", to = "", advice = ""] of [
-      ["a", "ab", "end both prefixes with a separator"],
+      ["a", "ab", "must end in a separator"],
       ["a/", "a/b", "choose a destination outside"],
-      ["a", "a/b", "choose a destination outside"],
+      ["a", "a/b", "must end in a separator"],
       ["", "b", "cannot be empty"],
     ]) {
       const stderr = expect.stringContaining(advice);

@@ -95,7 +95,7 @@ onServers((server) => {
     onTestFinished(() => rm(folder, { recursive: true }));
     await writeFile(join(folder, "a"), gzipSync("2"));
     await put({ "/prod/a": gzipSync("1") });
-    const { stdout } = await run("apply", "-f", folder, "--prefix=/prod/", "--dry-run");
+    const { stdout } = await run("apply", "-f", folder, "--prefix=/prod/", "--dry-run", "--values");
     expect(stdout).toContain("~ /prod/a\n  (binary value changed: 21 B, gzip)\n");
   });
 

@@ -19,7 +19,7 @@ onServers((server) => {
 
   const edit = (editor: string, ...argv: string[]): Promise<Captured> => {
     const env = { VISUAL: "", EDITOR: editor, TMPDIR: folder };
-    return litectl(["edit", ...argv, "--endpoints", server.endpoint], env);
+    return litectl(["edit", "--values", ...argv, "--endpoints", server.endpoint], env);
   };
 
   /** Returns an editor that blocks, and a function that supplies its text once the editor has started. */
@@ -37,6 +37,14 @@ onServers((server) => {
       },
     };
   }
+
+  it("prints only sizes in a script", async () => {
+    await server.client.put("k", "hunter2");
+    const env = { VISUAL: "", EDITOR: "sed -i s/2/33/", TMPDIR: folder };
+    expect(await litectl(["edit", "k", "--endpoints", server.endpoint], env)).toEqual(
+      succeeded("-(7 bytes)\n+(8 bytes)\nOK\n"),
+    );
+  });
 
   it("shows and writes the edit, keeps the lease, and removes the temporary file", async () => {
     await using lease = await server.client.leases.grant(60);

@@ -77,7 +77,10 @@ describe.each(directions)("$name", ({ endpoints }) => {
     expect((await imported("--dry-run")).stdout).toBe("Would import 0 keys, 1 lease\n");
     expect(await destination.leases.list()).toEqual([]);
     expect((await imported()).stdout).toBe("Imported 0 keys, 1 lease\n");
-    expect((await imported("--prefix=dev/", "--dest-prefix=qa")).stderr).toContain('"dev/x" becomes "qax"');
+    expect(await imported("--prefix=dev/", "--dest-prefix=qa")).toMatchObject({
+      exitCode: 128,
+      stderr: expect.stringContaining('"dev/x" would become "qax"'),
+    });
   });
 
   it("imports the output of get -w json", async () => {

@@ -22,7 +22,7 @@ onServers((server) => {
 
   /** Lists the test's own changes, with each heading reduced to the offset of its revision. Checks that litecd shows times. */
   async function listed(prefix: string, ...flags: string[]): Promise<string> {
-    const text = await output("history", "--prefix", prefix, `--from-rev=${first}`, ...flags);
+    const text = await output("history", "--prefix", prefix, "--values", `--from-rev=${first}`, ...flags);
     const heading = hasTimes
       ? /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ: (?<what>.*), revision (?<at>\d+)$/gm
       : /^revision (?<at>\d+): (?<what>.*)$/gm;
@@ -64,14 +64,23 @@ onServers((server) => {
     const changed = {
       version: 2,
       value: "9",
+      size: 1,
       previous_value: "7",
+      previous_size: 1,
       summary: "7 → 9",
       diff: ["@@ -1 +1 @@", "-7", "+9"],
     };
-    expect(await jsonLines("history", "--prefix", "json/")).toEqual([
-      { ...common, revision: first, change: "created", version: 1, value: "7", diff: ["@@ -0,0 +1 @@", "+7"] },
+    expect(await jsonLines("history", "--prefix", "json/", "--values")).toEqual([
+      { ...common, revision: first, change: "created", version: 1, value: "7", size: 1, diff: ["@@ -0,0 +1 @@", "+7"] },
       { ...common, revision: first + 1, change: "changed", ...changed },
-      { ...common, revision: first + 2, change: "deleted", previous_value: "9", diff: ["@@ -1 +0,0 @@", "-9"] },
+      {
+        ...common,
+        revision: first + 2,
+        change: "deleted",
+        previous_value: "9",
+        previous_size: 1,
+        diff: ["@@ -1 +0,0 @@", "-9"],
+      },
     ]);
   });
 
@@ -119,7 +128,9 @@ onServers((server) => {
       expect(await run("history", "--prefix", "since/", "--since", "1d")).toEqual({ exitCode: 1, stdout: "", stderr });
       return;
     }
-    expect(await jsonLines("history", "--prefix", "since/", "--since", time)).toMatchObject([{ summary: "1 → 2" }]);
+    expect(await jsonLines("history", "--prefix", "since/", "--values", "--since", time)).toMatchObject([
+      { summary: "1 → 2" },
+    ]);
     expect(await jsonLines("history", "--prefix", "since/", "--since", "1d")).toHaveLength(2);
     expect(await output("history", "since/a", "--since", time, "--diff")).toBe(
       `revision ${first + 1}: changed\n-1\n+2\n`,

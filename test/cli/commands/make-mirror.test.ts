@@ -32,6 +32,10 @@ describe("invalid arguments", () => {
       ["make-mirror", "a", "--prefix=p/", "--until=end"],
       "the --until key must start with --prefix, because the mirror watches only that prefix",
     ],
+    [
+      ["make-mirror", "a", "--prefix=p/", "--dest-prefix=q"],
+      'a key "p/x" would become "qx": end both prefixes with "/"',
+    ],
     [["make-mirror", "a", "--dest-key=/nowhere"], "KeyFile and CertFile must both be present[key: /nowhere, cert: ]"],
     [["make-mirror", "a", "--dest-cacert=/nowhere"], "open /nowhere: no such file or directory"],
   ])("%j are rejected", async (argv, message) => {

@@ -49,7 +49,7 @@ onServers((server) => {
   });
 
   it("revert --prefix supports --dry-run, restores the keys, and deletes newer keys only with --delete-new", async () => {
-    expect(await output("revert", "--prefix", "app/", "--to", then, "--dry-run")).toBe(
+    expect(await output("revert", "--prefix", "app/", "--to", then, "--dry-run", "--values")).toBe(
       "app/image\n+a:1\napp/new: kept, because it was created after the target revision (use --delete-new to delete it)\n" +
         `app/replicas\n-99\n+7\nDry run: 2 keys restored to revision ${then}, and 0 keys deleted\n`,
     );
@@ -62,7 +62,7 @@ onServers((server) => {
     expect(await pairs()).toEqual(["app/image=a:1", "app/new=y", "app/replicas=7", "other=x"]);
     const [image, replicas] = await Promise.all([server.revisionOf("app/image"), server.revisionOf("app/replicas")]);
     expect(image).toBe(replicas);
-    expect(await output("revert", "--prefix", "app/", "--to", then, "--delete-new")).toBe(
+    expect(await output("revert", "--prefix", "app/", "--to", then, "--delete-new", "--values")).toBe(
       `app/new\n-y\nOK, 0 keys restored to revision ${then}, and 1 key deleted\n`,
     );
     expect(await output("revert", "--prefix", "app/", "--to", then)).toBe("No change\n");

@@ -110,7 +110,7 @@ it("reports a conflict before the retry without that key, which may fail", async
 /** Starts a revert of 300 keys. The output of its first batch exceeds the pipe buffer, so it cannot continue until the test reads it. */
 async function startBlockedRevert(client: EtcdClient, endpoint: string) {
   const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
-  const args = ["revert", "--prefix", "k/", "--to", `${revision}`, "--endpoints", endpoint];
+  const args = ["revert", "--prefix", "k/", "--to", `${revision}`, "--values", "--endpoints", endpoint];
   return { child: spawn(built.command, [...built.args, ...args]), revision };
 }
 

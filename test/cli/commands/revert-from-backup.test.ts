@@ -44,7 +44,7 @@ onServers((server) => {
     const revision = String(saved?.["revision"]);
     const flags = ["--from-backup", url, "--to", revision, "--identity", path("key.txt"), "--temp-dir", path("temp")];
     const revert = async (...argv: string[]) => {
-      const result = await run("revert", ...argv, ...flags);
+      const result = await run("revert", "--values", ...argv, ...flags);
       expect(await readdir(path("temp"))).toEqual([]);
       return result;
     };
@@ -82,7 +82,7 @@ onServers((server) => {
     expect(await pairs()).toEqual(["a/changed=old", "a/deleted=old", "a/same=old", "a0=new", "b=old"]);
   });
 
-  it("checks the backup's leases against the cluster", async () => {
+  it("skips deleted keys that had a lease in the backup", async () => {
     const { client } = server;
     const [alive, ended] = [await client.leases.grant(600), await client.leases.grant(600)];
     await client.put("alive", "a", { lease: alive });
@@ -90,8 +90,8 @@ onServers((server) => {
     const { revert } = await backUp();
     await ended.revoke();
     await client.delete("alive");
-    expect(outcomes(await revert("--prefix", "", "-w=json"))).toEqual(["ended expired", "alive written"]);
-    expect(await revert("ended")).toMatchObject({ exitCode: 1, stderr: containing("its lease has ended") });
+    expect(outcomes(await revert("--prefix", "", "-w=json"))).toEqual(["alive released", "ended released"]);
+    expect(await revert("ended")).toMatchObject({ exitCode: 1, stderr: containing("it had a lease") });
     await revert("ended", "--no-leases");
     await alive.revoke();
     expect(await pairs()).toEqual(["ended=e"]);
@@ -147,7 +147,7 @@ it("reverts a restored cluster to a time that its predecessor backed up", async 
   expect(await litectl(["backup", "restore", url, ...restoreFlags(member, [member])])).toMatchObject({ exitCode: 0 });
   await member.start();
   expect(await run("revert", "k", "--to=2")).toMatchObject({ exitCode: 1, stderr: containing("has been compacted") });
-  const reverted = await run("revert", "k", "--at", at, "--from-backup", url, "--timeline", timeline);
+  const reverted = await run("revert", "k", "--at", at, "--from-backup", url, "--timeline", timeline, "--values");
   expect(reverted).toMatchObject({ exitCode: 0, stdout: "@@ -1 +1 @@\n-bad\n+good\nOK\n" });
   expect(reverted.stderr).toMatch(/^Read revision 2 at /);
   // Both timelines have the same cluster ID.
@@ -184,17 +184,13 @@ describe("with a continuous backup of another cluster", () => {
     await other.snapshot("base");
   });
 
-  it("reverts to a time or to a revision that the cluster has not reached, and names both clusters", async () => {
+  it("reverts to a time or to a revision that the cluster has not reached", async () => {
     await using server = await startTestServer();
     await using client = createClient({ endpoints: server.endpoint });
     const revert = (...argv: string[]) => litectl(["revert", "k", ...from, "--endpoints", server.endpoint, ...argv]);
     expect(await revert("--rev=4")).toMatchObject({ exitCode: 128, stderr: containing("choose one with --timeline") });
-    const { exitCode, stderr } = await revert("--rev=4", "--timeline", timeline);
-    const { header } = await client.list({ all: true });
+    const { exitCode } = await revert("--rev=4", "--timeline", timeline);
     expect([exitCode, (await client.get("k"))?.value]).toEqual([0, "three"]);
-    expect(stderr).toContain(
-      `Warning: the backup is from cluster c1, but this is cluster ${header.clusterId.toString(16)}\n`,
-    );
     const at = new Date(startMs + 25_000).toISOString();
     expect(await revert("--at", at, "--timeline", timeline)).toMatchObject({
       stderr: containing("Read revision 3 at "),
@@ -205,6 +201,17 @@ describe("with a continuous backup of another cluster", () => {
       stderr: expect.stringMatching(/the last point that can be restored is revision 4 at \S+ \(--to 4\)/),
     });
     expect((await client.get("k"))?.value).toBe("two");
+  });
+
+  it("refuses the backup unless its timeline is named", async () => {
+    await using server = await startTestServer();
+    using writer = await BackupWriter.open({ path: path("foreign"), timeline });
+    await writer.snapshot("base");
+    const argv = ["revert", "k", "--to=1", "--from-backup", pathToFileURL(path("foreign")).href];
+    expect(await litectl([...argv, "--endpoints", server.endpoint])).toMatchObject({
+      exitCode: 128,
+      stderr: expect.stringMatching(`is from cluster c1, but this is cluster .* add --timeline ${timeline}`),
+    });
   });
 
   it("needs the confirmation of a protected context and a login before it reads the backup", async () => {

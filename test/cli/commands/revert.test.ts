@@ -1,6 +1,5 @@
 /** Tests `revert`, which restores keys to their values at an earlier revision. */
 import { expect, it } from "vitest";
-import { revertKeys } from "../../../src/admin/keys/revert.js";
 import { lock } from "../../../src/client/concurrency/index.js";
 import { onServers, succeeded } from "./on-servers.js";
 
@@ -11,11 +10,11 @@ onServers((server) => {
     await server.client.put("k", "one");
     const first = await revisionOf("k");
     await server.client.put("k", "two");
-    await expect(run("revert", "k", "--to", `${first}`, "--dry-run")).resolves.toEqual(
+    await expect(run("revert", "k", "--to", `${first}`, "--dry-run", "--values")).resolves.toEqual(
       succeeded("@@ -1 +1 @@\n-two\n+one\nWould write this\n"),
     );
     expect(await pairs()).toEqual(["k=two", "other=x"]);
-    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(succeeded("@@ -1 +1 @@\n-two\n+one\nOK\n"));
+    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(succeeded("-(3 bytes)\n+(3 bytes)\nOK\n"));
     await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(succeeded("No change\n"));
     expect(await pairs()).toEqual(["k=one", "other=x"]);
     const deleted = await run("revert", "k", "--to", `${header.revision}`, "-w", "json");
@@ -39,30 +38,29 @@ onServers((server) => {
     return { then: `${then}`, alive };
   }
 
-  it("skips locks and keys whose lease has ended, and restores other keys under their lease", async () => {
+  it("skips every deleted key that had a lease, whatever its name, also if the lease is alive", async () => {
     const { then, alive } = await leasedKeys();
     const dryRun = await server.output("revert", "--prefix", "app/", "--to", then, "--dry-run");
-    expect(dryRun).toContain("app/ended: skipped, because its lease has ended\n");
-    expect(dryRun).toMatch(/; skipped 3 keys with a lease \(use --no-leases .*\n$/);
+    expect(dryRun).toContain("app/ended: skipped, because it had a lease");
+    expect(dryRun).toMatch(/; skipped 4 keys with a lease \(use --no-leases .*\n$/);
     expect(await server.jsonLines("revert", "--prefix", "app/", "--to", then)).toMatchObject([
-      { key: "app/ended", outcome: "expired" },
+      { key: "app/alive", outcome: "released" },
+      { key: "app/ended", outcome: "released" },
       { key: "app/leader", outcome: "taken" },
-      { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "lock" },
-      { key: "app/alive", outcome: "written" },
+      { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "released" },
       { key: "app/plain", outcome: "written" },
     ]);
-    expect(await pairs()).toEqual(["app/alive=a", "app/leader=two", "app/plain=p"]);
+    expect(await pairs()).toEqual(["app/leader=two", "app/plain=p"]);
     await alive.revoke();
     expect(await pairs()).toEqual(["app/plain=p"]);
   });
 
-  it("rejects a single key whose lease has ended, unless --no-leases is given", async () => {
+  it("rejects a single key that had a lease, unless --no-leases is given", async () => {
     const { then, alive } = await leasedKeys();
-    expect(await run("revert", "app/ended", "--to", then)).toMatchObject({
+    expect(await run("revert", "app/alive", "--to", then)).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/its lease has ended: use --no-leases/) as string,
+      stderr: expect.stringMatching(/may have released it: use --no-leases/) as string,
     });
-    await server.output("revert", "app/alive", "--to", then);
     await server.output("revert", "app/ended", "--to", then, "--no-leases");
     await alive.revoke();
     expect(await pairs()).toEqual(["app/ended=e"]);
@@ -89,10 +87,14 @@ onServers((server) => {
     const { client } = server;
     const then = `${(await client.put("r/plain", "p")).header.revision}`;
     await using held = await lock(client, "r/lock");
-    await client.put("r/new", "n", { lease: await client.leases.grant(600) });
+    await client.put("r/leader", "a", { lease: await client.leases.grant(600) });
+    await client.put("r/new", "n");
     const args = ["revert", "--prefix", "r/", "--to", then, "--delete-new", ...more];
-    expect(await server.output(...args, "--dry-run")).toMatch(/: skipped, because a lock .*; skipped 1 key in use/s);
+    expect(await server.output(...args, "--dry-run")).toMatch(
+      /: skipped, because the holder .*; skipped 2 keys in use/s,
+    );
     expect(await server.jsonLines(...args)).toMatchObject([
+      { key: "r/leader", outcome: "held" },
       { key: held.key, outcome: "held" },
       { key: "r/new", outcome: "deleted" },
     ]);
@@ -101,25 +103,6 @@ onServers((server) => {
       stderr: expect.stringMatching(/is using it: use 'del' to delete it anyway/) as string,
     });
     expect(await client.get(held.key)).toBeDefined();
-  });
-
-  it.each([1, 130])("skips a key whose lease ends after it was checked, with %i other keys", async (others) => {
-    const { client } = server;
-    const lease = await client.leases.grant(600);
-    await client.put("b/leased", "x", { lease });
-    await Promise.all(Array.from({ length: others }, (_, at) => client.put(`c/${at}`, "x")));
-    const revision = (await client.delete({ all: true })).header.revision - 1n;
-    await client.put("a/new", "x");
-    const plan = { range: { all: true }, revision, deletesNew: false, isDryRun: false, options: {} } as const;
-    const outcomes = new Map<string, string>();
-    // The new key is reported after the leases of its page were checked, and before anything is written.
-    await client.put("d/new", "x");
-    for await (const { key, outcome } of revertKeys(client, plan)) {
-      if (outcomes.size === 0) await lease.revoke();
-      outcomes.set(Buffer.from(key).toString(), outcome);
-    }
-    expect(outcomes.get("b/leased")).toBe("expired");
-    expect(await client.count({ prefix: "c/" })).toBe(others);
   });
 
   it("reports a future or compacted revision", async () => {

@@ -86,7 +86,7 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
   });
 
   it("compares the readable part of a prefix with another prefix", async () => {
-    const { exitCode, stdout } = await asAda("diff", "--prefix=on", "--dest-prefix=config/");
+    const { exitCode, stdout } = await asAda("diff", "--prefix=on", "--dest-prefix=config/on");
     expect([exitCode, stdout]).toEqual([1, expect.stringContaining("1 key compared: 0 identical, 1 missing")]);
   });
 

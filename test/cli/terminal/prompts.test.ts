@@ -16,7 +16,7 @@ const { folder, bundled, server, client, litectl } = await terminalSetup({ NO_CO
 beforeEach(() => client.delete({ all: true }));
 
 function undoHint(prefix: string, revision: number): string {
-  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: litectl revert --prefix ${prefix} --to ${revision}\n`;
+  return `Until the next compaction, you can restore the keys, except for those with a lease. To do so, run: litectl revert --prefix ${prefix} --to ${revision}\n`;
 }
 
 describe("del", () => {

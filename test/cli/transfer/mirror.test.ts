@@ -125,9 +125,44 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     expect((await destination.raw.auth.userGet({ name: "ada" })).roles).toEqual(["reader"]);
     expect(mirror.counts).toEqual({ leases: 3, users: 1, roles: 1 });
     expect(mirror.newUsers).toEqual(["ada"]);
-    expect(await mirror.hasMissedChanges()).toBe(false);
+    await Promise.all([late.revoke(), source.delete("end")]);
+    await mirror.checkNothingMissed();
     await source.put("missed", "1");
-    expect(await mirror.hasMissedChanges()).toBe(true);
+    await expect(mirror.checkNothingMissed()).rejects.toThrow(`again with --rev ${mirror.state.revision + 1n}`);
+  });
+
+  it("refuses a destination that has a key which the source has deleted since an earlier run", async () => {
+    await Promise.all([
+      source.put("rerun/a", "new"),
+      destination.put("rerun/a", "old"),
+      destination.put("rerun/b", "old"),
+    ]);
+    await expect(start("rerun/").ended).rejects.toThrow('such as "rerun/b"');
+    expect((await destination.get("rerun/a"))?.value).toBe("old");
+    await destination.delete("rerun/b");
+    const { mirror, ended, following, end } = start("rerun/");
+    await following();
+    await Promise.all([end(), ended]);
+    expect(await pairs(destination, "rerun/")).toEqual(await pairs(source, "rerun/"));
+    await source.put("outside", "1");
+    await mirror.checkNothingMissed();
+    await source.delete("rerun/a");
+    await expect(mirror.checkNothingMissed()).rejects.toThrow('"rerun/a" changed at the source');
+  });
+
+  it("neither changes nor deletes a role that it did not create", async () => {
+    await source.auth.roles.add("first");
+    for (const client of [source, destination]) await client.auth.roles.add("shared");
+    const permission = { kind: "read", range: { prefix: "billing/" } } as const;
+    await destination.auth.roles.grant("shared", permission);
+    await expect(start("auth/", { withAuth: true }).ended).rejects.toThrow('role "shared" already exists');
+    expect(await destination.auth.roles.list()).not.toContain("first");
+    await source.auth.roles.grant("shared", permission);
+    const { ended, following, end } = start("auth/", { withAuth: true });
+    await following();
+    await source.raw.auth.roleDelete({ role: "shared" });
+    await Promise.all([end(), ended]);
+    expect((await destination.raw.auth.roleGet({ role: "shared" })).perm).toHaveLength(1);
   });
 
   it("fails if the copy of an active lease is missing or has a different TTL", async () => {

@@ -1,10 +1,12 @@
 /** The handler that imports an export or configuration files, with litectl's readers. Loaded only if the console was started with --write. */
 import { Readable } from "node:stream";
 import { detectFormat, inputFormats, withFormatAdvice } from "../../../admin/config/detect-format.js";
+import { refuseStaleItems } from "../../../admin/config/plan.js";
 import { describeBlanks, readConfig, toRecords } from "../../../admin/config/read-config.js";
 import type { ConfigSource } from "../../../admin/config/read-file.js";
 import { checkReadOptions, parseReadOptions } from "../../../admin/config/read-options.js";
 import { checkEntrySize, defaultRequestBytesMax } from "../../../admin/config/write-plan.js";
+import type { ClusterCalls } from "../../../admin/connected-cluster.js";
 import { OperationError } from "../../../admin/operation-error.js";
 import type { DifferenceListener } from "../../../admin/transfer/batch-writer.js";
 import { checkRecords, Import, type ImportPlan, rejectConflictingDuplicates } from "../../../admin/transfer/import.js";
@@ -44,7 +46,7 @@ export async function importFiles(
     mode: existing === "look" ? "dry-run" : "write",
     onDifference: (...difference) => changes.length < plannedChangesMax && changes.push(toChange(...difference)),
   };
-  const { records: read, remarks } = await readInput(request, plan);
+  const { records: read, remarks } = await readInput(scope.cluster, request, plan);
   using work = new Import(scope.cluster, plan);
   let keys = 0;
   try {
@@ -81,7 +83,7 @@ function toChange(...[entry, stored]: Parameters<DifferenceListener>): PlannedCh
 }
 
 /** Throws OperationError or InputError if the input cannot be imported. */
-async function readInput(request: ApiRequest<"import">, plan: ImportPlan): Promise<Input> {
+async function readInput(cluster: ClusterCalls, request: ApiRequest<"import">, plan: ImportPlan): Promise<Input> {
   const options = parseReadOptions(request);
   const sources = await toSources(request);
   const [first] = sources;
@@ -98,6 +100,7 @@ async function readInput(request: ApiRequest<"import">, plan: ImportPlan): Promi
     throw new InputError('the prefix of a configuration must end in a separator such as "/"');
   const config = await readConfig(sources, plan.move.prefix, options);
   for (const entry of config.entries) checkEntrySize(entry, defaultRequestBytesMax);
+  if (options.isTraefik) await refuseStaleItems(cluster, config.entries, plan.move);
   const emptyMaps =
     config.emptyMaps.length === 0 ? [] : [`Empty maps are left out: ${config.emptyMaps.map(asByteText).join(", ")}`];
   const remarks = [

@@ -37,10 +37,7 @@ const namesMax = 5;
 export function revertText({ written, deleted, conflicts, skipped }: RevertResponse): string {
   const skippedText =
     namesSentence("Keys skipped because another client changed them", conflicts) +
-    namesSentence(
-      "Keys skipped because their lease expired or changed, or because they belong to a lock or an election",
-      skipped,
-    );
+    namesSentence("Keys skipped because they have or had a lease", skipped);
   return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${skippedText}`;
 }
 

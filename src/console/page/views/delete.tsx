@@ -101,8 +101,7 @@ function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.
     <>
       <KeyNames names={first} count={keys} />
       <p class="note">
-        You can undo this delete until the history is compacted. Undo does not restore locks, or keys whose lease has
-        expired.
+        You can undo this delete until the history is compacted. Undo does not restore keys that have a lease.
       </p>
     </>
   );

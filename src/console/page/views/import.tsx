@@ -202,7 +202,7 @@ function Options({
       <summary>Options</summary>
       <div class="import-options">
         {choice("format", "Format", ["yaml", "json", "toml", "env", "properties", "csv", "dir", "jsonl"])}
-        {choice("layout", "Layout", ["traefik"])}
+        {choice("layout", "Layout", ["traefik", "traefik-unchecked"])}
         {text("depth", "JSON below level", "none")}
         {text("document", "Documents", "1 or 1,3 or all")}
         <Checkbox isOn={form.expand} onToggle={(expand) => onChange({ expand })}>
