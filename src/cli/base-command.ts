@@ -20,7 +20,7 @@ import {
   globalFlags,
   valueType,
 } from "./command-line/flags.js";
-import { asFailure, ExitCode, Failure, quietFailure } from "./failure.js";
+import { asFailure, badArguments, ExitCode, Failure, quietFailure } from "./failure.js";
 import { ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 import { resolveSettings, type Settings } from "./session/resolve-settings.js";
@@ -39,6 +39,7 @@ export interface Call<Class extends typeof Command> {
 }
 
 export abstract class BaseCommand<Class extends typeof Command> extends Command {
+  /** Set by a command without arguments, which then need not check for them. */
   static override strict = false;
   static override baseFlags: FlagTable = { ...globalFlags, ...contextFlags };
   /** The heading in the root help: a key of `categories`. */
@@ -83,6 +84,8 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     const missing = Object.keys(own).filter((name) => own[name]?.required === true && !given.has(name));
     if (missing.length > 0)
       throw await this.usageError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
+    if (this.ctor.strict && args.length > 0)
+      throw badArguments(`'${this.ctor.id.replaceAll(":", " ")}' takes no arguments`);
     this.given = given;
     this.args = args;
     await this.execute({ args, argsBeforeDashes, flags: flagValues(own, given) });
@@ -112,7 +115,8 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
    * neither flag is set. Throws Failure (exit code 128) if the flags are invalid.
    */
   protected async revisionResolver(given: RevisionFlags): Promise<(session: Session) => Promise<bigint>> {
-    if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
+    // An unset shell variable must not select the latest state.
+    if (this.given.get("at") === "") throw badArguments("--at is empty: give a time, or omit the flag");
     if (given.at === "") return async () => given.revision;
     const { revisionResolver } = await import("./session/revision-at-time.js");
     return revisionResolver(given);

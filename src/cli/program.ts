@@ -6,10 +6,10 @@ import { Config } from "@oclif/core/config";
 import { loadHelpClass } from "@oclif/core/help";
 import type { Logger, PJSON } from "@oclif/core/interfaces";
 import { settings } from "@oclif/core/settings";
-import { InputError } from "../base/go/go-formats.js";
+import { goQuote, InputError } from "../base/go/go-formats.js";
 import { packageFolder } from "../base/package-folder.js";
 import { exactArguments } from "../base/raw-arguments.js";
-import { parseCommandLine, programName, resolveCommand, topicFlags } from "./command-line/etcdctl-grammar.js";
+import { parseCommandLine, resolveCommand, topicFlags } from "./command-line/etcdctl-grammar.js";
 import { versionFlags } from "./command-line/flags.js";
 import { subcommands } from "./command-line/subcommands.js";
 import { asFailure, ExitCode, quietFailure } from "./failure.js";
@@ -46,10 +46,10 @@ export async function runCommandLine(config: Config, words: readonly string[]): 
     const { path, words: rest, unknown } = resolveCommand(config, argv);
     const id = path.join(":");
     if (config.findCommand(id) !== undefined) await config.runCommand(id, [...rest]);
-    else if (unknown !== undefined && programName(path) !== undefined) await showHelp(config, path, unknown);
+    else if (unknown !== undefined) await showHelp(config, path, unknown);
     else if (await wantsVersion(config, path, rest))
       await writeOut(buildText(path.length === 0 ? "etcdctl" : "etcdutl"));
-    else await showHelp(config, path, unknown);
+    else await showHelp(config, path);
     return ExitCode.Success;
   } catch (error) {
     return printFailure(config, firstError(error), argv);
@@ -61,19 +61,14 @@ function firstError(error: unknown): unknown {
   return error instanceof Error && "suppressed" in error ? firstError(error.suppressed) : error;
 }
 
-/**
- * Shows the help of the command or topic at `path`. `unknown` is a word after the topic that names no subcommand. The hook reports that
- * word.
- */
+/** Shows the help of the command or topic at `path`. Reports `unknown`, a word that names no subcommand of the topic, and fails instead. */
 export async function showHelp(config: Config, path: readonly string[], unknown?: string): Promise<void> {
-  if (unknown === undefined || programName(path) === undefined) {
+  if (unknown === undefined) {
     const Help = await loadHelpClass(config);
-    await new Help(config).showHelp(path.length === 0 ? [] : [path.join(":")]);
+    return await new Help(config).showHelp(path.length === 0 ? [] : [path.join(":")]);
   }
-  if (unknown === undefined) return;
   const { failures } = await config.runHook("command_not_found", { id: path.join(":"), argv: [unknown] });
-  if (failures[0] !== undefined) throw failures[0].error;
-  if (programName(path) !== undefined) throw quietFailure(ExitCode.Error);
+  throw failures[0]?.error ?? quietFailure(ExitCode.Error);
 }
 
 /** Checks the flags after a topic. `--version` is among them if the topic has a `version` command. */
@@ -82,6 +77,8 @@ async function wantsVersion(config: Config, path: readonly string[], words: read
   try {
     const { given, args } = await parseCommandLine(words, { ...topicFlags(path), ...(hasVersion ? versionFlags : {}) });
     if (given.has("version") && args.length > 0) throw new InputError("--version takes no command or argument");
+    // An empty word, as from an unset variable, or a word after "--".
+    if (args.length > 0) throw new InputError(`expected a command, but found ${goQuote(args[0] ?? "")}`);
     return given.get("version") === true;
   } catch (error) {
     if (!(error instanceof InputError)) throw error;

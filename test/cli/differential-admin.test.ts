@@ -115,7 +115,6 @@ describe("litectl and etcdctl agree on", () => {
       "member promote 1",
       "member promote ID",
       "member promote ID -w yaml",
-      "member list ignored",
       "mem li -w json",
       "member list -w table",
       "member list -w protobuf",
@@ -144,7 +143,7 @@ describe("litectl and etcdctl agree on", () => {
       ),
       `endpoint status --endpoints=${dead} --command-timeout=200ms`,
       `endpoint status --endpoints=${dead} --command-timeout=200ms -w fields`,
-      "endpoint health x",
+      "endpoint health",
       "endpoint health --cluster -w json",
       "endpoint status --cluster -w json",
 

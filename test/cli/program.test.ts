@@ -57,7 +57,6 @@ describe("help", () => {
 
   it.each([
     [["lease"], "keep-alive"],
-    [["lease", "nosuch"], "keep-alive"],
     [["help", "lease"], "keep-alive"],
     [["get", "--help"], "--print-value-only"],
     [["get", "-h"], "--print-value-only"],
@@ -94,7 +93,7 @@ describe("help", () => {
 
 describe("version", () => {
   it("prints the etcdctl version with litectl's version as a suffix, and the API version", async () => {
-    const { exitCode, stdout } = await litectl(["version", "ignored"]);
+    const { exitCode, stdout } = await litectl(["version"]);
     expect(exitCode).toBe(0);
     expect(stdout).toMatch(/^etcdctl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+(?:-dev)?\nAPI version: 3\.7\n$/);
   });

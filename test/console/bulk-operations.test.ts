@@ -150,7 +150,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     const folder = await mkdtemp(join(tmpdir(), "litectl-console-"));
     onTestFinished(() => rm(folder, { recursive: true }));
     await mkdir(join(folder, "db"));
-    await Promise.all([writeFile(join(folder, "db/host"), "pg\n"), writeFile(join(folder, ".hidden"), "")]);
+    await Promise.all([writeFile(join(folder, "db/host"), "pg\n"), writeFile(join(folder, ".gitkeep"), "")]);
     await fixture.put({ "c/old": "1" });
     const page = await fixture.open("/below/c/");
     await fixture.choose("More", "Import …");

@@ -1,6 +1,6 @@
 /** Checks that the litectl commands and flags mentioned in the docs exist. */
 import { describe, expect, it } from "vitest";
-import { acceptedFlags, programName, resolveCommand } from "../../src/cli/command-line/etcdctl-grammar.js";
+import { acceptedFlags, resolveCommand } from "../../src/cli/command-line/etcdctl-grammar.js";
 import { config } from "../cli/oclif-config.js";
 import { readPage, writtenPages } from "./pages.js";
 
@@ -16,7 +16,7 @@ function findMentions(text: string): string[] {
 async function checkMention(line: string): Promise<string | undefined> {
   const words = line.split(/ -- /)[0]?.split(/\s+/) ?? [];
   const { path, unknown: typo } = resolveCommand(config, words);
-  if (typo !== undefined && programName(path) !== undefined) return `unknown command "${typo}"`;
+  if (typo !== undefined) return `unknown command "${typo}"`;
   if (path[0] !== words[0]) return `${words[0]} is abbreviated or is not a command`;
   const table = await acceptedFlags(config, path);
   const unknown = words.flatMap((word) => /^--([a-z-]+)/.exec(word)?.[1] ?? []).filter((name) => !(name in table));

@@ -35,7 +35,23 @@ const narrowerTable = [
   ["│ <STORAGE_VERSION> │", "│                 │"],
 ] as const;
 
+/** etcdctl ignores the mistake in these steps, and litectl refuses it. */
+const refused = (mistake: string, ...skippedSteps: readonly number[]): Difference => ({
+  reason: `etcdctl ignores ${mistake} and reports success; litectl fails`,
+  replacements: [],
+  skippedSteps,
+});
+
+const onBothServers: Readonly<Record<string, Difference>> = {
+  "endpoint-bad-args": refused("a surplus argument", 1),
+  "put-bad-args": refused("the words after the value", 3, 4),
+  "unknown-command": refused("an unknown subcommand", 3),
+  "utl-version-help": refused("an unknown subcommand", 4),
+  "watch-bad-args": refused("all but the first of three keys", 4, 7),
+};
+
 const etcd: Readonly<Record<string, Difference>> = {
+  ...onBothServers,
   "alarm-nospace": noStorageVersion,
   "downgrade-main": {
     reason:
@@ -106,6 +122,7 @@ const etcd: Readonly<Record<string, Difference>> = {
 };
 
 const litecd: Readonly<Record<string, Difference>> = {
+  ...onBothServers,
   "downgrade-main": {
     reason:
       "recorded with a development etcd that reports version 3.8; litecd is 3.7, so all versions are one minor lower",

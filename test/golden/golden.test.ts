@@ -1,6 +1,6 @@
 /**
  * Replays recorded etcdctl transcripts with litectl, against etcd and against litecd. The transcripts are not in the repository: set
- * LITECD_GOLDEN to their directory, which also contains replay.py. Every scenario is either listed in scenarios.json, which only grows, or
+ * LITECD_GOLDEN to their directory, which also contains replay.py. Every scenario is either listed in scenarios.json, or
  * has its known differences in differences.ts.
  *
  * - LITECD_GOLDEN_ONLY selects scenarios by regular expression.

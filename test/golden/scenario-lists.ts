@@ -1,6 +1,6 @@
 /**
  * The scenario lists. Every recorded scenario either passes unchanged and is listed in scenarios.json, or has a known difference in
- * differences.ts. The lists of passing scenarios only grow.
+ * differences.ts. A scenario leaves scenarios.json only if litectl differs on purpose.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";

@@ -41,7 +41,7 @@ export async function detectFormat(
   const named = formatByName(path);
   // A broken export must not be mistaken for configuration, so JSON is recognized only as one object that is indented or empty.
   const isJson = /^\{(?:\s*\}\s*$|[ \t\r]*\n)/.test(start) && !/\n\}\s*\{/.test(start);
-  // Released versions do not recognize the name of a properties file, and read it by its content.
+  // Java would read the braces and quotes of JSON as parts of names, which no author of a properties file intends.
   if (isJson && (named === undefined || named === "properties")) return "json";
   if (named !== undefined) return named;
   return looksLikeYaml(start) ? "yaml" : undefined;
@@ -64,7 +64,7 @@ export function withFormatAdvice(
 }
 
 /** Whether the first line that is not a comment begins a YAML document or a map. */
-export function looksLikeYaml(text: string): boolean {
+function looksLikeYaml(text: string): boolean {
   const firstContent = /^(?![ \t]*(?:#|$)).*/m.exec(text.trimStart().slice(0, startBytesMin))?.[0] ?? "";
   return /^(?:---\s*$|%YAML|(?:"[^"]*"|'[^']*'|[^=,;\t{["'][^=,;\t]*):(?: |$))/.test(firstContent);
 }

@@ -2,17 +2,10 @@
 import { isUtf8 } from "node:buffer";
 import { utf8Chunks } from "../../base/text/text-encoding.js";
 import type { TextFormat } from "./detect-format.js";
-import { ConfigError, formatMebibytes, limits, type Problems } from "./entries.js";
+import { ConfigError, formatMebibytes, limits } from "./entries.js";
 
-/**
- * Returns the text of a file in UTF-8, or in UTF-16 with a byte order mark. As in Java, properties may also be in ISO 8859-1. All line
- * endings become line feeds. Throws ConfigError.
- */
-export async function readFileText(
-  format: TextFormat,
-  chunks: AsyncIterable<Uint8Array>,
-  problems: Problems,
-): Promise<string> {
+/** Returns the text of a file in UTF-8, or in UTF-16 with a byte order mark. All line endings become line feeds. Throws ConfigError. */
+export async function readFileText(format: TextFormat, chunks: AsyncIterable<Uint8Array>): Promise<string> {
   const parts: Buffer[] = [];
   let size = 0;
   for await (const chunk of utf8Chunks(chunks)) {
@@ -21,14 +14,11 @@ export async function readFileText(
     parts.push(chunk);
   }
   const bytes = Buffer.concat(parts);
-  const isLatin1 = format === "properties" && !isUtf8(bytes);
-  if (isLatin1) problems.warn(undefined, "the text is not valid UTF-8, so it is read as ISO 8859-1");
-  const text = bytes.toString(isLatin1 ? "latin1" : "utf8").replace(/\r\n?/g, "\n");
+  const text = bytes.toString().replace(/\r\n?/g, "\n");
   const lineOf = (character: string): number => text.slice(0, text.indexOf(character)).split("\n").length;
   if (text.includes("\0"))
     throw new ConfigError(lineOf("\0"), "the file is binary, or is UTF-16 without a byte order mark: save it as UTF-8");
-  if (!isLatin1 && !isUtf8(bytes))
-    throw new ConfigError(lineOf("\ufffd"), "the text is not valid UTF-8: save the file as UTF-8");
+  if (!isUtf8(bytes)) throw new ConfigError(lineOf("\ufffd"), "the text is not valid UTF-8: save the file as UTF-8");
   if (text.trim() === "") throw new ConfigError(undefined, "the file is empty");
   checkItemCount(format, text);
   return text;

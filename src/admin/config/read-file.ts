@@ -1,15 +1,15 @@
 /** Reads one configuration file, folder or export into memory, and finds all of its problems. */
-import { isDeepStrictEqual } from "node:util";
 import { isSystemError, openFailure } from "../../base/go/system-errors.js";
 import { type KeyText } from "../../base/keys/keys.js";
 import { OperationError } from "../operation-error.js";
-import { type InputFormat, looksLikeYaml, type TextFormat, withFormatAdvice } from "./detect-format.js";
+import { type InputFormat, type TextFormat, withFormatAdvice } from "./detect-format.js";
 import type { ConfigDocument, MapNode } from "./document.js";
 import { type ConfigEntry, ConfigError, EntryList, Problems, quoteName } from "./entries.js";
 import { readFileText, withProbableCause } from "./file-text.js";
 import type { Variables } from "./formats/env.js";
-import { addKeys, type Layout, type Omissions } from "./layout.js";
-import { type DocumentSelection, selectDocuments } from "./select-documents.js";
+import { addKeys, type Omissions } from "./layout.js";
+import type { ReadOptions } from "./read-options.js";
+import { selectDocuments } from "./select-documents.js";
 
 export interface ConfigSource {
   /** The path of the file or folder, or a description of the stream. */
@@ -25,10 +25,8 @@ export interface ConfigSource {
   readonly files?: ReadonlyMap<KeyText, Uint8Array>;
 }
 
-export interface FileOptions extends Layout {
+export interface FileOptions extends ReadOptions {
   readonly prefix: KeyText;
-  readonly documents?: DocumentSelection | undefined;
-  readonly isRelative?: boolean | undefined;
   /** Given if the variables of .env files are expanded. */
   readonly variables: Variables | undefined;
 }
@@ -68,19 +66,8 @@ const readers: Readonly<Record<TextFormat, () => Promise<{ read: TextReader }>>>
 };
 
 /** Throws OperationError if the file cannot be opened. */
-export async function readConfigFile(source: ConfigSource, options: FileOptions): Promise<ConfigFile> {
-  const reader = new FileReader(source, options);
-  const file = await reader.read();
-  if (source.format !== "properties" || source.isFormatGiven || !looksLikeYaml(reader.text)) return file;
-  // Released versions read such a file as YAML, and its keys must not change.
-  const yaml = await new FileReader({ ...source, format: "yaml" }, options).read();
-  const pairs = ({ parts }: ConfigFile): unknown =>
-    parts.map(({ entries }) => entries.map(({ name, value }) => [name, value]));
-  const wasRefused = yaml.errors.length > 0 || yaml.parts.some(({ blanks, nulls }) => blanks || nulls);
-  if (wasRefused || isDeepStrictEqual(pairs(yaml), pairs(file))) return file;
-  const warning =
-    "the file is read as YAML, which gives other values than Java does: for those, pass --format properties";
-  return { ...yaml, warnings: [`${source.name}: ${warning}`, ...yaml.warnings] };
+export function readConfigFile(source: ConfigSource, options: FileOptions): Promise<ConfigFile> {
+  return new FileReader(source, options).read();
 }
 
 function lineOf({ origin }: ConfigError): number {
@@ -89,7 +76,7 @@ function lineOf({ origin }: ConfigError): number {
 
 class FileReader {
   /** The text of the file, once it has been read. */
-  text = "";
+  private text = "";
   private readonly source: ConfigSource;
   private readonly options: FileOptions;
   private readonly problems = new Problems();
@@ -127,7 +114,7 @@ class FileReader {
     const list = new EntryList(this.problems);
     if (format === "jsonl") {
       const { readExportedKeys } = await import("./formats/export.js");
-      const { entries, isRelative } = await readExportedKeys(chunks(), prefix, list);
+      const { entries, isRelative } = await readExportedKeys(chunks(), this.options, list);
       return [
         {
           entries: isRelative
@@ -140,7 +127,7 @@ class FileReader {
       const { folderInMemory, folderOnDisk, readFolder } = await import("./formats/folder.js");
       readFolder(files === undefined ? folderOnDisk(name) : folderInMemory(files), list);
     } else {
-      this.text = await readFileText(format, chunks(), this.problems);
+      this.text = await readFileText(format, chunks());
       const documents = (await readers[format]()).read(this.text, list, { isFormatGiven, variables });
       if (documents !== undefined) return this.toParts(documents);
     }

@@ -11,6 +11,8 @@ export interface ReadOptions extends Layout {
   readonly expands?: boolean | undefined;
   /** Whether names that seem to include the prefix are meant to be below it. */
   readonly isRelative?: boolean | undefined;
+  /** Whether to accept an export that does not match its hash or counts. */
+  readonly skipsHash?: boolean | undefined;
 }
 
 /** The options as the user typed them. An empty text is the default. */
@@ -20,6 +22,7 @@ export interface TypedReadOptions {
   readonly document?: string;
   readonly expand?: boolean;
   readonly relative?: boolean;
+  readonly "skip-hash-check"?: boolean;
 }
 
 /** Throws OperationError. */
@@ -29,6 +32,7 @@ export function parseReadOptions({
   document = "",
   expand = false,
   relative = false,
+  "skip-hash-check": skipsHash,
 }: TypedReadOptions): ReadOptions {
   if (!["", "traefik", "traefik-unchecked"].includes(layout))
     throw invalid(`unknown --layout ${goQuote(layout)}: use traefik or traefik-unchecked`);
@@ -44,6 +48,7 @@ export function parseReadOptions({
     documents: document === "" ? undefined : document === "all" ? document : document.split(",").map(Number),
     expands: expand,
     isRelative: relative,
+    skipsHash,
   };
 }
 

@@ -67,7 +67,7 @@ export function isConsulKey(members: JsonFields, container: Container): boolean 
   );
 }
 
-export const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
+const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
 
 /** Converts an entry of `consul kv export` (text key, base64 value) to the fields of an export line. */
 export function fromConsul({ flags, value, namespace, partition, ...others }: JsonFields): JsonFields {

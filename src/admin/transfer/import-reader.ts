@@ -9,20 +9,18 @@ import {
   type ContentRecord,
   type EndRecord,
   type ExportRecord,
-  fieldName,
   formatRecord,
+  isBase64,
   parseFields,
   recordFromFields,
 } from "./export-format.js";
 import { type Container, etcdKey, fromConsul, isConsulKey, isEtcdKey, looksEncoded } from "./foreign-json.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
-import { ignoredFields } from "./unknown-fields.js";
+import { checkFields } from "./unknown-fields.js";
 
 /** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB in an export. */
 const lineBytesMaxDefault = 64 * 1024 * 1024;
 const lineFeed = 0x0a;
-/** Maximum number of unknown fields listed in the warning. */
-const ignoredMax = 5;
 
 export interface ReadOptions {
   /**
@@ -36,15 +34,9 @@ export interface ReadOptions {
 }
 
 export interface Findings {
-  /**
-   * Describes a mismatch between the export and the counts or hash in its end record. For an etcd response, describes a mismatch with its
-   * `count`. Undefined if there is no mismatch.
-   */
-  readonly edit: string | undefined;
+  readonly keys: number;
   /** Whether the keys are in strictly ascending byte order, which rules out duplicates. */
   readonly isInOrder: boolean;
-  /** A warning about ignored fields or values that may be base64, if any. */
-  readonly warning?: string | undefined;
   /** Set if the input is the output of `consul kv export`. */
   readonly isConsul?: true;
 }
@@ -57,7 +49,7 @@ export interface Numbered<T> {
 
 /**
  * Yields the content records of the input. The input can be an export, hand-written JSON lines, or etcd's JSON output, in any common text
- * encoding. Throws OperationError if a line is invalid or the export is truncated.
+ * encoding. Throws OperationError if a line is invalid, or after the last record if the export is truncated or fails its hash.
  */
 export async function* readExport(
   chunks: AsyncIterable<Uint8Array>,
@@ -147,7 +139,6 @@ async function* splitLines(chunks: AsyncIterable<Uint8Array>, bytesMax: number):
 class ExportReader {
   /** Set if the number of keys in an etcd response differs from its `count`. */
   documentEdit: string | undefined;
-  private readonly ignored = new Set<string>();
   /**
    * The number of keys seen in each format. `etcd` counts base64 keys, and `text` counts plain-text keys that have a `mod_revision`. An
    * input must not mix the two formats.
@@ -210,10 +201,12 @@ class ExportReader {
     this.isConsul ||= members !== given;
     const isEtcd = !this.isExport && isEtcdKey(members, container);
     const record = isEtcd ? etcdKey(members, text) : recordFromFields(members);
-    for (const name of ignoredFields(members, record.kind)) if (this.ignored.size < ignoredMax) this.ignored.add(name);
-    const { value = "" } = members;
-    if (!isEtcd && !this.isExport && value !== "")
-      this.isAllEncoded = this.isAllEncoded !== false && looksEncoded(value);
+    checkFields(members, record.kind);
+    const { key, value = "" } = members;
+    // With a revision, `isEtcdKey` has already determined the encoding.
+    if (!isEtcd && !this.isExport && value !== "" && !("mod_revision" in members))
+      this.isAllEncoded =
+        this.isAllEncoded !== false && (looksEncoded(value) || (looksEncoded(key) && isBase64(value)));
     if (isEtcd) this.forms.etcd++;
     else if ("mod_revision" in members) this.forms.text++;
     if (isEtcd) this.response.line ??= this.line;
@@ -245,7 +238,7 @@ class ExportReader {
     return [{ record, line: this.line }];
   }
 
-  /** Returns the findings at the end of the input. Throws if the export is incomplete. */
+  /** Returns the findings at the end of the input. Throws if the export is incomplete, changed or ambiguous. */
   finish(): Findings {
     if (this.isEmpty) throw invalidExport("it is empty");
     if (this.isExport && this.end === undefined) {
@@ -253,22 +246,15 @@ class ExportReader {
     }
     if (!this.isExport && this.end !== undefined) throw invalidExport("it is truncated: its first line is missing");
     this.checkValues();
-    const documentEdit = this.hashMode === "skip" ? undefined : this.documentEdit;
-    return {
-      edit: this.end === undefined ? documentEdit : this.detectEdit(this.end),
-      isInOrder: this.isInOrder,
-      warning: this.warning(),
-      ...(this.isConsul ? { isConsul: true } : {}),
-    };
-  }
-
-  private warning(): string | undefined {
-    const warnings = [
-      this.ignored.size > 0 && `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`,
-      this.isAllEncoded === true &&
-        'every value looks like base64 but is imported as text: to decode the data, rename "value" to "value_base64" and "key" to "key_base64"',
-    ];
-    return warnings.filter(Boolean).join("; ") || undefined;
+    const edit = this.end === undefined ? this.documentEdit : this.detectEdit(this.end);
+    if (edit !== undefined && this.hashMode === "check")
+      throw invalidExport(`${edit}. If it was filtered or edited on purpose, run litectl with --skip-hash-check`);
+    if (this.isAllEncoded === true)
+      throw invalidExport(
+        'every value looks like base64. To decode the values, rename "value" to "value_base64", and "key" to "key_base64" if the keys ' +
+          "are encoded too. To store them as they are, convert the input with: jq -c '.value_base64 = (.value | @base64) | del(.value)'",
+      );
+    return { keys: this.found.keys, isInOrder: this.isInOrder, ...(this.isConsul ? { isConsul: true } : {}) };
   }
 
   /**
@@ -284,7 +270,6 @@ class ExportReader {
   }
 
   private detectEdit({ keys, leases, sha256 }: EndRecord): string | undefined {
-    if (this.hashMode === "skip") return undefined;
     const { found } = this;
     if (keys !== found.keys) return `it has ${formatCount(found.keys, "key")} instead of ${keys}`;
     if (leases !== found.leases) return `it has ${formatCount(found.leases, "lease")} instead of ${leases}`;

@@ -102,8 +102,6 @@ export class Import implements Disposable {
   };
   /** The numbers of imported users and roles. */
   readonly authCounts = { user: 0, role: 0 };
-  /** The number of keys that were skipped because they are outside the prefix. */
-  outsideCount = 0;
   /** The first key, role or user that exists at the destination and differs. */
   firstConflict = "";
   private readonly plan: ImportPlan;
@@ -181,10 +179,7 @@ export class Import implements Disposable {
 
   private async takeKey(record: KeyRecord, line: number): Promise<void> {
     const key = destinationKey(this.plan.move, record.key);
-    if (key === undefined) {
-      this.outsideCount++;
-      return;
-    }
+    if (key === undefined) return;
     checkEntry(this.plan, { key, value: record.value }, line);
     const lease = this.leases.destinationId(record.lease);
     if (lease === "unknown") {

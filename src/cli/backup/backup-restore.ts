@@ -6,19 +6,29 @@ import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
 import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
-import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
+import {
+  type BackupSource,
+  checkCertain,
+  printWarnings,
+  withBackupProgress,
+  withBackupSource,
+} from "./backup-source.js";
 import { findTimelines, readLastRevision } from "./backup-timelines.js";
 
 /** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the amount is derived from the backup. */
 export async function restoreBackup(
   source: BackupSource,
   destination: NewMember | string,
-  bumpRevision: bigint | undefined,
+  { bumpRevision, allowsUncertain }: { readonly bumpRevision: bigint | undefined; readonly allowsUncertain: boolean },
 ): Promise<Report> {
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
     return await withBackupProgress((tools, controls) => {
-      const bump = ({ revision }: ReachedPoint): bigint => bumpRevision ?? tools.bumpFor(revision, known);
+      // The tools call this function when the point is known, and remove their files if it throws.
+      const bump = (point: ReachedPoint): bigint => {
+        if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
+        return bumpRevision ?? tools.bumpFor(point.revision, known);
+      };
       return typeof destination === "string"
         ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
         : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination);

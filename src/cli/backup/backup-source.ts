@@ -121,6 +121,11 @@ class ProgressText {
   }
 }
 
+/** Throws Failure (exit code 1) if the state may not be the requested one. */
+export function checkCertain({ doubts }: Pick<ReachedPoint, "doubts">, advice: string): void {
+  if (doubts.length > 0) throw new Failure(ExitCode.Error, `${printable(doubts.join("; "))}. ${advice}`);
+}
+
 export async function printWarnings({ warnings }: Pick<ReachedPoint, "warnings">): Promise<void> {
   for (const warning of warnings) await writeError(`Warning: ${printable(warning)}`);
 }
@@ -170,6 +175,10 @@ export async function withRestoredState<T>(
     withBackupProgress((tools, controls) =>
       tools.openRestoredState({ ...request, ...controls }, source.tempDir || tmpdir()),
     ),
+  );
+  checkCertain(
+    state.point,
+    "Choose another point, or inspect this one with 'litectl backup restore --allow-uncertain'",
   );
   await printWarnings(state.point);
   return await work(state.reader, state.point);

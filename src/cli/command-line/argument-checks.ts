@@ -48,6 +48,8 @@ export const permissionFlags = {
 export function permissionRange(args: readonly string[], flags: PermissionFlags) {
   const [key = "", end] = args;
   const { prefix, "from-key": fromKey } = flags;
+  if (args.length > 2) throw badArguments("too many arguments: a permission has one key and an optional endkey");
+  if (key === "" && (end ?? "") !== "") throw badArguments("an endkey needs a key that is not empty");
   if (end !== undefined && key !== "") {
     if (prefix) throw badArguments("unexpected endkey argument with --prefix flag");
     if (fromKey) throw badArguments("unexpected endkey argument with --from-key flag");

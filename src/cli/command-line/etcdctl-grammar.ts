@@ -83,22 +83,11 @@ export function resolveCommand(config: Config, argv: readonly string[]): Resolve
   return { path, words };
 }
 
-/**
- * Returns the name for error messages, if the topic at `path` acts as a program. A program fails on an unknown subcommand. Other topics
- * only show their help, as in etcdctl.
- */
-export function programName(path: readonly string[]): string | undefined {
-  return programNames.get(path.join(":"));
+/** Returns the name of the topic at `path` for error messages. Scripts know litectl and `utl` by the names of etcd's programs. */
+export function programName(path: readonly string[]): string {
+  if (path.length === 0) return "etcdctl";
+  return path.join(":") === "utl" ? "etcdutl" : ["litectl", ...path].join(" ");
 }
-
-const programNames: ReadonlyMap<string, string> = new Map([
-  ["", "etcdctl"],
-  ["utl", "etcdutl"],
-  ["backup", "litectl backup"],
-  ["cert", "litectl cert"],
-  ["context", "litectl context"],
-  ["token", "litectl token"],
-]);
 
 /** Returns the flags that the command or topic at `path` accepts. Loads the command. */
 export async function acceptedFlags(config: Config, path: readonly string[]): Promise<FlagTable> {

@@ -10,6 +10,7 @@ import type { Session } from "../session/session.js";
 import { writeLog, writeOut } from "../terminal/streams.js";
 
 export default class Defrag extends BaseCommand<typeof Defrag> {
+  static override strict = true;
   static override summary = "Defragments the storage of the etcd members with given endpoints";
   static override category = "cluster";
   static override examples = ["litectl defrag --cluster --command-timeout=1m"];

@@ -42,6 +42,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
   ];
   static override args = { destination: Args.string() };
   static override flags = {
+    "allow-empty": Flags.boolean({ summary: "succeed even if no key has or had the prefix" }),
     at: atFlag,
     ...decodeFlags,
     ...destinationFlags,
@@ -71,16 +72,20 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
       : undefined;
     await using other = hasDestination ? await openDestination(source, address, values) : undefined;
     const plan = { ...move, withLeases: values.leases, revision: await resolveRevision(source), destRevision: 0n };
-    const { comparisonReaders } = await import("../session/readable-keys.js");
-    const readers = await comparisonReaders(source, other ?? source, move);
+    const { checkKnown, checkReadable } = await import("../session/readable-keys.js");
+    await checkReadable(source, move.prefix, "--prefix");
+    if (other !== undefined || isRenamed)
+      await checkReadable(other ?? source, move.destPrefix, isRenamed ? "--dest-prefix" : "--prefix");
     if (!hasDestination && !isHistorical) {
       checkEvenPrefixes(move);
       const { scanRange } = await import("../../admin/keys/ranges.js");
       const reading = { ...source.longDeadline(), limit: 1, keysOnly: true };
-      plan.revision = plan.destRevision = (await readers.here.list(scanRange(move.prefix), reading)).header.revision;
+      plan.revision = plan.destRevision = (await source.client.list(scanRange(move.prefix), reading)).header.revision;
     }
-    const diff = await createComparison(source, other ?? source, plan, readers);
+    const diff = await createComparison(source, other ?? source, plan);
     await report(source, diff, toText);
+    if (diff.done === 0 && !values["allow-empty"])
+      await checkKnown(source, move, "correct --prefix, or pass --allow-empty");
     const { state } = diff;
     await source.print({ kind: "summary", message: formatSummary(diff), counts: { ...state } });
     this.isResultNegative = state.missing + state.surplus + state.changed > 0;

@@ -14,7 +14,7 @@ import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
-import { writeError, writeOut } from "../terminal/streams.js";
+import { writeOut } from "../terminal/streams.js";
 import { checkPrefixEnd, parseFormatFlag } from "../transfer/config-flags.js";
 
 export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
@@ -36,6 +36,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
   ];
   static override args = { filename: Args.string() };
   static override flags = {
+    "allow-empty": Flags.boolean({ summary: "succeed even if no key has or had the prefix" }),
     at: atFlag,
     auth: Flags.boolean({ summary: "also export users and roles, without passwords" }),
     depth: Flags.string({
@@ -76,12 +77,17 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
       throw badArguments(
         `${file} is not a file name; to export the keys below a prefix, use --prefix=${shellQuote(file)}`,
       );
-    const named = this.given.has("format") ? undefined : formatByName(file ?? "");
-    if (named !== undefined && named !== "json")
-      await writeError(`Warning: ${file} is written as JSON Lines. To write a configuration file, set --format.`);
+    const named = this.given.get("format") ? undefined : formatByName(file ?? "");
+    if (named !== undefined) {
+      const own = exportFormats.some((known) => known === named) ? `--format ${named} for configuration, or ` : "";
+      throw badArguments(`${file} is named like a configuration file: pass ${own}--format jsonl for a backup`);
+    }
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");
     const plan = { ...values, rev: await resolveRevision(session) };
+    const { checkKnown, checkReadable } = await import("../session/readable-keys.js");
+    await checkReadable(session, prefix, "--prefix");
+    if (!values["allow-empty"]) await checkKnown(session, { prefix }, "correct --prefix, or pass --allow-empty");
     if (format !== "jsonl") {
       const { exportConfig } = await import("../transfer/export-config.js");
       return await exportConfig(session, { prefix, revision: plan.rev, format, layout, path: file });
@@ -105,11 +111,9 @@ async function run(
   { sink, onSignal }: { sink: (lines: string) => Promise<void>; onSignal: "dies" | "ends-itself" },
 ): Promise<ExportState> {
   const { Export } = await import("../../admin/transfer/export.js");
-  const { readerForPrefix } = await import("../session/readable-keys.js");
-  const reader = await readerForPrefix(session, byteTextToBytes(prefix));
   const lines = new Export(
     session,
-    reader,
+    session.client,
     { prefix: byteTextToBytes(prefix), revision: rev, withAuth: auth, withTimes: times },
     sink,
   );

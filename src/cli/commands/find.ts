@@ -44,11 +44,11 @@ export default class Find extends BaseCommand<typeof Find> {
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("report");
     const { Search: SearchClass } = await import("../../admin/keys/search.js");
-    const { readerForPrefix } = await import("../session/readable-keys.js");
-    const reader = await readerForPrefix(session, byteTextToBytes(plan.prefix + plan.pattern.start));
+    const { checkReadable } = await import("../session/readable-keys.js");
+    await checkReadable(session, byteTextToBytes(plan.prefix + plan.pattern.start), "the start of the pattern");
     const limit = values.limit === 0n ? Number.POSITIVE_INFINITY : Number(values.limit);
     this.isResultNegative =
-      (await print(session, new SearchClass(reader, plan), limit, await resolveRevision(session))) === 0;
+      (await print(session, new SearchClass(session.client, plan), limit, await resolveRevision(session))) === 0;
     if (this.isResultNegative) await printNote(session, noMatchHint(args[0] ?? "", plan));
   }
 }

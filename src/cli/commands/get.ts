@@ -63,10 +63,10 @@ export default class Get extends BaseCommand<typeof Get> {
 
 type GetFlags = FlagValues<typeof getFlags>;
 
-/** Builds the request from the arguments and flags. Throws Failure if they are invalid. As in etcdctl, a third argument is ignored. */
+/** Builds the request from the arguments and flags. Throws Failure if they are invalid. */
 export function getRequest(args: readonly string[], flags: GetFlags): RangeRequest {
   const [key, end] = args;
-  if (key === undefined) {
+  if (key === undefined || args.length > 2) {
     throw badArguments("get command needs one argument as key and an optional argument as range_end");
   }
   checkRangeFlags(flags);

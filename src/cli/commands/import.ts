@@ -15,8 +15,8 @@ export default class Import extends BaseCommand<typeof Import> {
   static override summary = "Imports an export or a configuration file";
   static override description =
     "Reads the file or stdin and writes the keys in transactions. Keys that already exist unchanged count as imported, so you\n" +
-    "can rerun an interrupted import. The whole input is checked first. If it is incomplete, or --existing refuses a key,\n" +
-    "nothing is written. Piped input over 32 MiB is buffered in a temporary file.\n\n" +
+    "can rerun an interrupted import. The whole input is checked first. If it is incomplete or fails its hash, or --existing\n" +
+    "refuses a key, nothing is written. Piped input over 32 MiB is buffered in a temporary file.\n\n" +
     'A handwritten line needs only a key and a value: {"key":"greeting","value":"hello"}.\n' +
     "Also accepts the output of 'etcdctl get --prefix -w json' or the JSON gateway, even if indented or reduced to the list\n" +
     "of keys. That output has no TTLs, so keys with a lease need --no-leases. Output of --keys-only, --count-only or --limit\n" +
@@ -46,7 +46,6 @@ export default class Import extends BaseCommand<typeof Import> {
       default: "",
     }),
     "remaining-ttl": Flags.boolean({ summary: "give leases their remaining TTL instead of their full TTL" }),
-    "skip-hash-check": Flags.boolean({ summary: "do not warn if the export was filtered or edited" }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof Import>): Promise<void> {
@@ -60,7 +59,7 @@ export default class Import extends BaseCommand<typeof Import> {
     checkEvenPrefixes(plan.move);
     await using session = await this.connect("summary");
     const { importFrom } = await import("../transfer/import.js");
-    await importFrom(session, path, { plan, format, reading, hash: values["skip-hash-check"] ? "skip" : "check" });
+    await importFrom(session, path, { plan, format, reading });
   }
 }
 

@@ -5,6 +5,7 @@ import { flagLines, maxLineWidth } from "../output/help-text.js";
 import { writeOut } from "../terminal/streams.js";
 
 export default class Options extends BaseCommand<typeof Options> {
+  static override strict = true;
   static override summary = "Prints the flags that every command accepts";
 
   protected async execute(): Promise<void> {

@@ -105,6 +105,7 @@ export async function putRequest(
   if (flags["ignore-value"] && args.length > 1) {
     throw badArguments("put command needs only 1 argument when 'ignore-value' is set");
   }
+  if (args.length > 2) throw badArguments("put command takes one key and one value: quote a value that has spaces");
   const value = flags["ignore-value"] ? new Uint8Array() : await resolveValue(valueArgument, readValue);
   return {
     key: byteTextToBytes(key),

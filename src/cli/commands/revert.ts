@@ -124,6 +124,7 @@ async function revert(session: Session, { key, revision, backup }: RevertTarget,
   const { readKeyState, revertPrefix } = await import("../keys/key-change-report.js");
   if (!values.prefix) {
     const old = backup === undefined ? await readKeyState(session, key, revision) : backup.one();
+    if (old === undefined) await (await import("../session/readable-keys.js")).checkKnown(session, key);
     return await revertOne(session, { key, old, isDryRun, ignoresLeases });
   }
   await revertPrefix(session, {

@@ -4,6 +4,7 @@ import { writeOut } from "../terminal/streams.js";
 import { versionText } from "../version.js";
 
 export default class Version extends BaseCommand<typeof Version> {
+  static override strict = true;
   static override summary = "Prints the version of etcdctl";
   static override description =
     'Prints the etcdctl version that litectl is compatible with. litectl\'s own version follows after the "+". litectl --version adds the commit.';

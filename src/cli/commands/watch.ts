@@ -73,8 +73,9 @@ export default class Watch extends BaseCommand<typeof Watch> {
    * line applies to every input line that has no `--at` or `--rev` of its own.
    */
   private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
-    const defaultResolver =
-      flags.at === "" ? undefined : await this.revisionResolver({ revision: flags.rev, at: flags.at });
+    const defaultResolver = this.given.has("at")
+      ? await this.revisionResolver({ revision: flags.rev, at: flags.at })
+      : undefined;
     await using session = await this.connect("watch");
     const print = await eventPrinter(session, decoding);
     const watches: PrintedWatch[] = [];
@@ -283,21 +284,19 @@ function keysAndCommand({ args, argsBeforeDashes }: DashedArguments, env: WatchE
   if (argsBeforeDashes !== undefined && command.length === 0) {
     throw badArguments("bad number of arguments (found separator --, but no commands)");
   }
+  if (named.length > 2)
+    throw badArguments("bad number of arguments (give a key and a range end, and a command after --)");
   if (env.key === "") return { keys: named, command };
   if (named.length > 0) throw badArguments("bad number of arguments (found conflicting environment key)");
   return { keys: env.rangeEnd === "" ? [env.key] : [env.key, env.rangeEnd], command };
 }
 
-/**
- * Builds the watch request. Returns undefined if a range end is combined with `--prefix`. If there are more than two key arguments, only
- * the first key is watched.
- */
+/** Builds the watch request. Returns undefined if a range end is combined with `--prefix`. */
 function createRequest(keys: readonly string[], flags: LineFlags): WatchSpec["request"] | undefined {
   const [key = "", end] = keys;
-  const isRange = keys.length === 2;
-  if (isRange && flags.prefix) return undefined;
+  if (end !== undefined && flags.prefix) return undefined;
   return {
-    ...keyRange({ key, end: isRange ? end : undefined, prefix: flags.prefix }),
+    ...keyRange({ key, end, prefix: flags.prefix }),
     startRevision: flags.rev,
     prevKv: flags["prev-kv"],
     progressNotify: flags["progress-notify"],

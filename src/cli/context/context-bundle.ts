@@ -9,10 +9,9 @@ import {
 } from "../../admin/credentials/certificate-facts.js";
 import { changeContextsAndFiles, isFromBundle, storeBundle } from "../../admin/credentials/context-files.js";
 import { formatUser, readFileOrStdin, timestamp } from "../cluster/trust-commands.js";
-import { type FlagValue, globalFlags } from "../command-line/flags.js";
+import type { FlagValue } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
-import { resolveSettings } from "../session/resolve-settings.js";
 import { writeError } from "../terminal/streams.js";
 import { buildContext, connectionValues, recordClusterIdentity } from "./context-flags.js";
 
@@ -137,10 +136,8 @@ export async function addFromBundle(name: string, given: Given, printer: ResultP
   let isDefault = false;
   await changeContextsAndFiles((known) => {
     checkUnchanged(name, known, before);
-    // With other contexts, the lack of a default may be deliberate.
-    const current = Object.keys(known.contexts).length === 0 ? name : known.current;
-    isDefault = current === name;
-    return { ...(current === undefined ? {} : { current }), contexts: { ...known.contexts, [name]: context } };
+    isDefault = known.current === name;
+    return { ...known, contexts: { ...known.contexts, [name]: context } };
   });
   await recordClusterIdentity(name, context);
   const { user, expires } = certificateFacts(certificatesIn(readInputFile(context.cert ?? ""))[0]);
@@ -153,8 +150,6 @@ export async function addFromBundle(name: string, given: Given, printer: ResultP
   const data = { context: name, outcome, endpoints: context.endpoints, default: isDefault };
   await printer.write({ kind: "report", text, data });
   if (warning !== undefined) await writeError(warning);
-  if (isDefault && (await resolveSettings(new Map(), globalFlags).catch(() => undefined))?.context?.name !== name)
-    await writeError("Note: a flag, LITECTL_CONTEXT or ETCDCTL_ENDPOINTS currently overrides the default context.");
 }
 
 /** Returns what a replacement would change besides the credentials. A rotation changes the CA, so a shared endpoint is enough. */

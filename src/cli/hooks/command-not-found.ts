@@ -1,10 +1,9 @@
 /** oclif's `command_not_found` hook: reports an unknown subcommand and suggests similar ones. */
 import type { Config, Hook } from "@oclif/core/interfaces";
 import { goQuote } from "../../base/go/go-formats.js";
-import { closestFirst, closestMatch, suggestions } from "../../base/text/did-you-mean.js";
+import { closestFirst, suggestions } from "../../base/text/did-you-mean.js";
 import { isPrimary, programName } from "../command-line/etcdctl-grammar.js";
 import { subcommands } from "../command-line/subcommands.js";
-import { ExitCode, Failure } from "../failure.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";
 
 /** `id` is the topic, which is empty at the top level, and `argv` holds the unknown word. */
@@ -12,13 +11,6 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   const path = id === "" ? [] : id.split(":");
   const program = programName(path);
   const names = subcommands(config, path).map(({ name }) => name);
-  const closest = closestMatch(word, names);
-  if (ownSubcommands.has(`${id} ${closest}`))
-    throw new Failure(
-      ExitCode.Error,
-      `unknown command ${goQuote(word)} for "litectl ${id}"; did you mean 'litectl ${id} ${closest}'?`,
-    );
-  if (program === undefined) return hintUnknownCommand(config, { path, parent: path, word });
   // Scripts get etcdctl's exact text.
   const familiar = isStderrInteractive() && id === "" ? familiarNames.get(word) : undefined;
   const known = isStderrInteractive() ? names : names.filter((name) => isPrimary(path, name));
@@ -41,12 +33,6 @@ export async function hintUnknownCommand(
   const known = subcommands(config, path).map(({ name }) => name);
   await writeError(unknownCommandHint(word, ["litectl", ...parent].join(" "), known));
 }
-
-/**
- * litectl's own commands in etcdctl's groups, which succeed with an unknown subcommand. No script for etcdctl has a typo of these, and a
- * scheduled check with a typo must not pass.
- */
-const ownSubcommands: ReadonlySet<string> = new Set(["snapshot agent", "snapshot verify"]);
 
 /** Maps command names from shells, other stores and the server to the command to suggest. */
 const familiarNames: ReadonlyMap<string, string> = new Map([

@@ -11,6 +11,7 @@ import { onFatalSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, quietFailure } from "../failure.js";
 import { printReport, type TextFormatter } from "../output/report.js";
+import { checkKnown } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls } from "../terminal/control-characters.js";
@@ -128,6 +129,7 @@ export async function revertPrefix(
     if (progress !== undefined) await writeError(`${progress} ${advice}`);
     throw error;
   }
+  if (Object.values(counts).every((count) => count === 0)) await checkKnown(session, { prefix });
   if (session.printer.format === "simple") {
     const target = `revision ${targetRevision}${plan.backupKeys === undefined ? "" : " of the backup"}`;
     const keys = `${formatCount(counts.written, "key")} restored to ${target}, and ${formatCount(counts.deleted, "key")} deleted`;

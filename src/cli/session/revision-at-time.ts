@@ -68,7 +68,7 @@ async function revisionAt(session: Session, past: PastTime, flag: string): Promi
       earliest === undefined ? "no revision has a timestamp yet" : `the earliest available time is ${format(earliest)}`;
     throw new Failure(ExitCode.Error, `no revision found for ${format(past.time)}: ${known}`);
   }
-  if (missing !== undefined) await writeError(`Warning: ${missing}`);
+  if (missing !== undefined) throw new Failure(ExitCode.Error, `${missing}. To use it, pass ${flag} ${revision}.`);
   if (unordered !== undefined) await writeError(`Warning: ${unordered}. To choose a revision, use ${flag}.`);
   return revision;
 }

@@ -28,6 +28,7 @@ export const readFlags = {
     default: "",
   }),
   relative: Flags.boolean({ summary: "place the names below the prefix even if they begin with it, or with /" }),
+  "skip-hash-check": Flags.boolean({ summary: "accept an export that was filtered or edited" }),
 };
 
 /** Returns the format that `--format` names, or undefined if the flag is empty. Throws Failure (exit code 4) for an unknown format. */

@@ -5,6 +5,7 @@ import { goQuote } from "../../base/go/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
+import { checkKnown } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
@@ -16,6 +17,7 @@ export async function relocate(session: Session, plan: Relocation, destination =
   const { counts } = await run(ends, plan);
   const { written, replaced, unchanged } = counts;
   const [total, word] = [written + replaced + unchanged, plan.kind === "copy" ? "copied" : "moved"];
+  if (total === 0 && plan.range === "prefix") await checkKnown(session, plan.move);
   const remarks = [
     ...(replaced === 0 ? [] : [`replaced: ${replaced}`]),
     ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),

@@ -6,7 +6,6 @@
 import * as Flags from "@oclif/core/flags";
 import { areAnyProtected } from "../../admin/connection/private-files.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
-import type { KeyReader } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import { endsInName } from "../../base/keys/keys.js";
@@ -51,14 +50,13 @@ export async function createComparison(
   source: Session,
   destination: Session,
   plan: ComparisonPlan,
-  readers: { readonly here: KeyReader; readonly there: KeyReader } = { here: source.client, there: destination.client },
 ): Promise<Comparison> {
   const { Comparison: ComparisonClass } = await import("../../admin/keys/compare-keys.js");
   const { scanRange } = await import("../../admin/keys/ranges.js");
   const { prefix, destPrefix, revision = 0n, destRevision = 0n, withLeases = false, since } = plan;
-  const here = { client: readers.here, range: scanRange(prefix), options: { ...source.longDeadline(), revision } };
+  const here = { client: source.client, range: scanRange(prefix), options: { ...source.longDeadline(), revision } };
   const options = { ...destination.longDeadline(), revision: destRevision };
-  const there = { client: readers.there, range: scanRange(destPrefix), options };
+  const there = { client: destination.client, range: scanRange(destPrefix), options };
   return new ComparisonClass(here, there, { rename: (key) => destinationKey(plan, key) ?? key, withLeases, since });
 }
 

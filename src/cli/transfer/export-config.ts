@@ -6,7 +6,6 @@ import type { ExportLayout } from "../../admin/config/export-layout.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
-import { readerForPrefix } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError, writeOut } from "../terminal/streams.js";
@@ -27,13 +26,12 @@ export async function exportConfig(
   session: Session,
   { prefix, revision, format, layout, path }: ConfigExport,
 ): Promise<void> {
-  const reader = await readerForPrefix(session, prefix);
   const snapshot = new ConfigSnapshot();
   const { entries } = snapshot;
   try {
     await ProgressLine.during(
       keyProgress("exporting", () => ({ done: entries.length + snapshot.leased, total: snapshot.total })),
-      () => snapshot.read(reader, prefix, { ...session.longDeadline(), revision }),
+      () => snapshot.read(session.client, prefix, { ...session.longDeadline(), revision }),
     );
     if (format === "dir") await exportFolder(path ?? "", entries);
     else {

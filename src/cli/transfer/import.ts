@@ -5,7 +5,7 @@
 import { type InputFormat, withFormatAdvice } from "../../admin/config/detect-format.js";
 import { refuseStaleItems } from "../../admin/config/plan.js";
 import { toRecords } from "../../admin/config/read-config.js";
-import { type ReadOptions as ConfigOptions, checkReadOptions } from "../../admin/config/read-options.js";
+import { checkReadOptions, type ReadOptions } from "../../admin/config/read-options.js";
 import { checkEntrySize } from "../../admin/config/write-plan.js";
 import { OperationError } from "../../admin/operation-error.js";
 import {
@@ -15,10 +15,11 @@ import {
   type ImportPlan,
   rejectConflictingDuplicates,
 } from "../../admin/transfer/import.js";
-import { type Findings, type ReadOptions, readExport } from "../../admin/transfer/import-reader.js";
+import { type Findings, readExport } from "../../admin/transfer/import-reader.js";
 import { byteText } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { keyRange } from "../command-line/argument-checks.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
@@ -35,16 +36,15 @@ interface Input {
 
 interface ImportOptions {
   readonly plan: ImportPlan;
-  readonly hash: ReadOptions["hash"];
   readonly format: InputFormat | undefined;
-  readonly reading: ConfigOptions;
+  readonly reading: ReadOptions;
 }
 
 /** Imports a file, a folder, or stdin for `-`. On failure, reports on stderr how many keys were written and rethrows the error. */
 export async function importFrom(
   session: Session,
   path: string,
-  { plan, hash, format, reading }: ImportOptions,
+  { plan, format, reading }: ImportOptions,
 ): Promise<void> {
   await using source = await openInput(path, format);
   if (source.format === "jsonl") checkReadOptions(reading, [source.format]);
@@ -54,6 +54,7 @@ export async function importFrom(
   const entries = config?.entries;
   if (entries !== undefined && reading.isTraefik) await refuseStaleItems(session, entries, plan.move);
   await withRequestLimit(session, source, (bytesMax) => entries?.forEach((entry) => checkEntrySize(entry, bytesMax)));
+  const hash = reading.skipsHash === true ? "skip" : "check";
   const onEnd = (findings: Findings): void => {
     input.findings = findings;
   };
@@ -70,9 +71,8 @@ export async function importFrom(
 }
 
 async function importRecords(session: Session, plan: ImportPlan, input: Input): Promise<void> {
-  const isPrechecked = plan.mode === "write";
-  const total = isPrechecked ? await precheck(session, plan, input) : undefined;
-  if (isPrechecked) await review(plan, input);
+  const total = plan.mode === "write" ? await precheck(session, plan, input) : undefined;
+  if (total !== undefined) await review(plan, input, total);
   using work = new Import(session, plan);
   try {
     await run(work, input, { doing: plan.mode === "write" ? "importing" : "comparing", total });
@@ -86,14 +86,8 @@ async function importRecords(session: Session, plan: ImportPlan, input: Input): 
     }
     throw error;
   }
-  if (!isPrechecked) await review(plan, input);
+  if (total === undefined) await review(plan, input, work.done);
   if (work.counts.conflict > 0) throw conflictFailure(work);
-  if (work.done === 0 && work.outsideCount > 0) {
-    const advice = "to add a prefix to the keys of an export, use --dest-prefix";
-    await writeError(
-      `Warning: no key of ${input.name} begins with --prefix, which selects the keys to import; ${advice}`,
-    );
-  }
   const { conflict: _, ...counts } = {
     ...work.counts,
     auth: work.authCounts.user + work.authCounts.role,
@@ -103,16 +97,13 @@ async function importRecords(session: Session, plan: ImportPlan, input: Input): 
   await session.print({ kind: "summary", message, counts });
 }
 
-/**
- * Prints warnings about the input, for example that the export was edited. With `--existing=refuse`, throws Failure if the input has two
- * different values for a key.
- */
-async function review(plan: ImportPlan, input: Input): Promise<void> {
+/** Throws Failure if `--prefix` selected none of the keys, or with `--existing=refuse`, if the input has two different values for a key. */
+async function review(plan: ImportPlan, input: Input, selected: number): Promise<void> {
   const { findings } = input;
-  if (findings?.edit !== undefined) {
-    await writeError(`Warning: ${input.name} was edited after it was exported: ${findings.edit}`);
+  if (selected === 0 && (findings?.keys ?? 0) > 0 && plan.move.prefix.length > 0 && !plan.withAuth) {
+    const advice = "to add a prefix to the keys of an export, use --dest-prefix";
+    throw badArguments(`no key of ${input.name} begins with --prefix, which selects the keys to import; ${advice}`);
   }
-  if (findings?.warning !== undefined) await writeError(`Warning: ${findings.warning}`);
   if (findings?.isInOrder === false && plan.existing === "refuse") {
     await rejectConflictingDuplicates(plan, input.records(), "use --existing=overwrite to take the last value");
   }

@@ -27,6 +27,7 @@ function nextSteps({ dataDir, initialAdvertisePeerUrls: [peerUrl = ""] }: Server
     `  litecd join ${shellQuote(address)} --token-file token --advertise ITS-ADDRESS --data-dir ${shellQuote(dataDir)}`,
     `To use the cluster, copy ${join(dataDir, adminFile)} to your machine and run:`,
     `  litectl context add prod --from ${adminFile}`,
+    "  litectl --context prod doctor",
     "Both files give root access. Start this member with litecd join from now on, never with litecd init.",
     "",
   ].join("\n");

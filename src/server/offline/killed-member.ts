@@ -38,7 +38,7 @@ function isBehindLog(stateFile: string): boolean {
   return lastLogIndex(dirname(stateFile)) > appliedIndex;
 }
 
-/** Returns Infinity if the sentinel is damaged, so that a user who salvages the state gets a warning and not an error. */
+/** Returns Infinity if the sentinel is damaged, so that the state can still be salvaged. */
 function lastLogIndex(dir: string): number {
   try {
     return readSentinel(join(dir, sentinelFile))?.index ?? 0;

@@ -38,11 +38,15 @@ const write = (names: readonly string[], signal = new AbortController().signal) 
   );
 
 describe("reading a folder", () => {
-  it("stores each file byte for byte, and skips hidden files", async () => {
+  it("stores each file byte for byte, and skips the hidden files of tools", async () => {
     await fill({ "db/host": "\ufeffa\r\n", "50%25": "", "%.env": "b", ".git/config": "x", "db/.host.swp": "x" });
     const config = await read();
     expect(pairsIn(config)).toEqual({ "db/host": "\ufeffa\r\n", "50%25": "", ".env": "b" });
-    expect(config.warnings).toEqual([`${folder}: hidden files are skipped: "db/.host.swp"`]);
+  });
+
+  it("refuses another hidden file, which may be meant as a key", async () => {
+    await fill({ a: "1", "db/.env": "x" });
+    await expect(read()).rejects.toThrow('the file is hidden: remove it, or put "%" before its name');
   });
 
   it.each(["../secret", "..", "a", "missing"])("refuses a link to %s", async (target) => {

@@ -26,7 +26,7 @@ describe("the mapping", () => {
     yaml: `# comment\ndb:\n  host: Zoë # here\n  id: ${id}\n  zip: 007\n  motd: |\n    one\n    two\n  pool: {ratio: 1.10}\nlist: [a, 1.10, ${id}, true, {é: no}]\n`,
     json: `// comment\n{"db": {"host": "Zoë", "id": ${id}, "zip": "007",\n"motd": "one\\ntwo\\n", "pool": {"ratio": 1.10}},\n"list": ["a", 1.10, ${id}, true, {"é": "no"}],}\n`,
     toml: `# comment\nlist = ["a", 1.10, ${id}, true, {"é" = "no"}]\n[db]\nhost = "Zoë"\nid = ${id}\nzip = '007'\nmotd = """\none\ntwo\n"""\npool.ratio = 1.10\n`,
-    csv: `# comment\nkey,value\ndb/host,Zoë\ndb/id,${id}\n\n# a, b\ndb/zip,007\ndb/motd,"one\ntwo\n"\ndb/pool/ratio,1.10\nlist,"${csvList}"\n,\n`,
+    csv: `# comment\nkey,value\ndb/host,Zoë\ndb/id,${id}\n\n# a b\ndb/zip,007\ndb/motd,"one\ntwo\n"\ndb/pool/ratio,1.10\nlist,"${csvList}"\n,\n`,
   };
   const env = `# comment\nexport HOST=Zoë # here\nZIP = 007\nMOTD="one\ntwo\\n"\n`;
   const cases: [TextFormat, string, object][] = [
@@ -76,7 +76,7 @@ describe("the mapping", () => {
       { "a/x": "1", "a/y": "1", "b/y": "2", "b/z": "2", "c/x": "3", "c/y": "1", "c/z": "2" },
     ],
     ["yaml", "# nothing yet\n", {}],
-    ["yaml", "v: @project.version@\nl: [@a@]\nm: a @b@", { v: "@project.version@", l: '["@a@"]', m: "a @b@" }],
+    ["yaml", "v: '@project.version@'\nm: a @b@", { v: "@project.version@", m: "a @b@" }],
     ["json", '{"a": -0.0, "b": 1E+2, "c": false}', { a: "-0.0", b: "1E+2", c: "false" }],
     [
       "toml",
@@ -173,6 +173,8 @@ describe("a reader", () => {
     ["csv", "key,value\na,SECRET,x", "line 2: the row has more fields"],
     ["csv", "key;value\na,SECRET", "line 2: the row has fewer fields"],
     ["csv", "key,value\n,SECRET", "line 2: the row has no key"],
+    ["csv", "key,value\n# of seats,SECRET", "line 2: this may be a comment or a key"],
+    ["yaml", "v: @SECRET@", "needs quotes"],
     ["csv", "key,value\na,1\n#b,SECRET", "line 3: this may be a comment or a key"],
     ["csv", "key,value\na,1\nkey,value", "line 3: the header is repeated"],
     ["csv", "key,value\n a,1", 'line 2: the name " a"'],

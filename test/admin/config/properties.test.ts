@@ -22,13 +22,15 @@ it.each([
   expect([pairsIn(config), config.warnings]).toEqual([pairs, []]);
 });
 
-it("follows Java for ISO 8859-1 and for a repeated name, with a warning", async () => {
-  const config = await read("properties", Buffer.from("a=1\na=é", "latin1"));
-  expect(pairsIn(config)).toEqual({ a: "é" });
-  expect(config.warnings).toEqual([
-    expect.stringContaining("ISO 8859-1"),
-    'file: line 2: "a" replaces the value on line 1',
-  ]);
+it("follows Java for a repeated name, with a warning", async () => {
+  const config = await read("properties", "a=1\na=é");
+  expect([pairsIn(config), config.warnings]).toEqual([{ a: "é" }, ['file: line 2: "a" replaces the value on line 1']]);
+});
+
+it("refuses a file that is not UTF-8, whose encoding cannot be known", async () => {
+  await expect(read("properties", Buffer.from("a=1\nb=é", "latin1"))).rejects.toThrow(
+    "line 2: the text is not valid UTF-8",
+  );
 });
 
 it("refuses a malformed escape, and Spring's documents without a selection", async () => {
@@ -39,14 +41,9 @@ it("refuses a malformed escape, and Spring's documents without a selection", asy
   expect(pairsIn(await read("properties", "a=1\n#---\na=2", "", { documents: [1] }))).toEqual({ a: "1" });
 });
 
-it("keeps the keys of a file that released versions read as YAML, unless the format is given", async () => {
-  const source = { name: "a.properties", format: "properties", chunks: chunksOf("a: 'x' # note") } as const;
-  const detected = await readConfig([source], Buffer.alloc(0));
-  expect([pairsIn(detected), detected.warnings]).toEqual([
-    { a: "x" },
-    [expect.stringContaining("--format properties")],
-  ]);
-  expect(pairsIn(await readConfig([{ ...source, isFormatGiven: true }], Buffer.alloc(0)))).toEqual({ a: "'x' # note" });
+it("reads a file as Java does, even if it is also valid YAML", async () => {
+  const source = { name: "a.properties", format: "properties", chunks: chunksOf("a: 'x' #42") } as const;
+  expect(pairsIn(await readConfig([source], Buffer.alloc(0)))).toEqual({ a: "'x' #42" });
 });
 
 /** Reads one file in hex from each line of stdin, and prints its names and values in hex. */
@@ -89,7 +86,7 @@ it.runIf(isInstalled("javac"))("reads the same names and values as Java", async 
   const lines = printed.split("\n");
   for (const [at, text] of texts.entries()) {
     const source = { name: "file", format: "properties", isFormatGiven: true, chunks: chunksOf(text) } as const;
-    const ours = await readConfig([source], Buffer.from("/")).then(
+    const ours = await readConfig([source], Buffer.from("/"), { isRelative: true }).then(
       ({ entries }) =>
         entries
           .map(({ name, value }) => `${hex(Buffer.from(name.slice(1), "latin1"))}=${hex(value)}`)

@@ -19,8 +19,9 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
-const relative = { isRelative: true };
 const prefix = "p/";
+/** By chance, all generated names may begin with the prefix or with a slash. */
+const relative = { isRelative: true };
 const toEntries = (store: readonly (readonly [string, Buffer])[]): ConfigEntry[] =>
   store.map(([name, value]) => ({ name, value, origin: prefix + name }));
 const asStore = (entries: readonly ConfigEntry[]) =>

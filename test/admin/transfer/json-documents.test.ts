@@ -128,31 +128,13 @@ it.each([
   await expect(read(text)).rejects.toThrow(message);
 });
 
-it.each([
-  ['{"key":"a","value":"no base64","flags":0}', "no base64"],
-  ['{"key":"a","value":"","flags":0}', ""],
-  ['{"key":"a","value_base64":"eA==","flags":0}', "x"],
-  ['[{"key":"a","value_base64":"eA==","flags":0}]', "x"],
-])("reads %s, whose value is unambiguous", async (text, value) => {
-  expect(await read(text)).toEqual([{ key: "a", value }]);
+it.each(["comment", "description", "notes"])("ignores the field %s", async (name) => {
+  expect(await read(JSON.stringify({ key: "a", value: "x", [name]: "y" }))).toEqual([{ key: "a", value: "x" }]);
 });
 
-const withField = (name: string): string => JSON.stringify({ key: "a", value: "x", [name]: true });
-
-it.each(["released", "throttle", "settle", "releaseDate", "obsession", "RELEASE_ID", "content_type"])(
-  "imports a line with the unknown field %s",
-  async (name) => expect(await read(withField(name))).toEqual([{ key: "a", value: "x" }]),
-);
-
-it.each(["TTL", "TTLSeconds", "ttl_ms", "expiresAt", "expiry", "leaseID", "leaseid", "is-deleted", "valueB64", "Type"])(
-  "rejects a line with the field %s",
-  async (name) => await expect(read(withField(name))).rejects.toThrow(`the field "${name}"`),
-);
-
-it.each([{ ttl: 0 }, { lease: 0 }, { deleted: false }, { expires: null }, { type: "string" }, { op: "PUT" }])(
-  "imports a line with %j, which has no effect",
-  async (field) => expect(await read(JSON.stringify({ key: "a", value: "x", ...field }))).toHaveLength(1),
-);
+it.each(["TTL", "validUntil", "enabled", "flags"])("rejects a line with the unknown field %s", async (name) => {
+  await expect(read(JSON.stringify({ key: "a", value: "x", [name]: 0 }))).rejects.toThrow(`the field "${name}"`);
+});
 
 it.each([
   [[base64("hello"), "", base64("two\nlines")], true],
@@ -160,12 +142,16 @@ it.each([
   [["test", "true", "8080"], false],
   [["/wD+gAECAwQFBgcICQ=="], true],
   [[""], false],
-])("warns only if all values look like base64: %j", async (values, isWarned) => {
-  const lines = values.map((value, at) => JSON.stringify({ key: `k${at}`, value })).join("\n");
-  const onEnd = vi.fn();
-  for await (const _ of readExport(Readable.from([Buffer.from(lines)]), { hash: "check", onEnd }));
-  const warning = isWarned ? expect.stringContaining("looks like base64") : undefined;
-  expect(onEnd).toHaveBeenCalledWith(expect.objectContaining({ warning }));
+])("refuses lines only if all values look like base64: %j", async (values, isRefused) => {
+  const reading = read(values.map((value, at) => JSON.stringify({ key: `k${at}`, value })).join("\n"));
+  if (isRefused) await expect(reading).rejects.toThrow("looks like base64");
+  else expect(await reading).toHaveLength(values.length);
+});
+
+it("refuses a base64 key with a binary value, and reads an exported line with a base64 value as text", async () => {
+  await expect(read(JSON.stringify({ key: base64("/a/b"), value: "/wD+" }))).rejects.toThrow("looks like base64");
+  const exported = { key: "a", value: "eA==", create_revision: 2, mod_revision: 2, version: 1 };
+  expect(await read(JSON.stringify(exported))).toEqual([{ key: "a", value: "eA==" }]);
 });
 
 it("reads exported keys in a list as text, even if they look like base64", async () => {

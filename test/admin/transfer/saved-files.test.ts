@@ -26,7 +26,7 @@ async function read(bytes: string | Buffer, options: Partial<ReadOptions> = {}) 
 /** Returns the UTF-8 bytes of `text` as a Latin-1 string. */
 const latin = (text: string): string => Buffer.from(text).toString("latin1");
 
-const untouched = { edit: undefined, isInOrder: true };
+const untouched = { keys: 8, isInOrder: true };
 
 /** Returns the line with its fields in reverse order and extra spaces. */
 function rearranged(line: string): string {
@@ -84,10 +84,9 @@ describe("an export from the released version", () => {
       "its content does not match its hash",
       12,
     ],
-  ])("is still read, but reported as edited, if %s", async (_, text, edit, records) => {
-    const edited = await read(text);
-    expect([edited.findings?.edit, edited.records.length]).toEqual([edit, records]);
-    expect((await read(text, { hash: "skip" })).findings?.edit).toBeUndefined();
+  ])("is read only without the hash check if %s", async (_, text, edit, records) => {
+    await expect(read(text)).rejects.toThrow(edit);
+    expect((await read(text, { hash: "skip" })).records).toHaveLength(records);
   });
 
   it("is rejected if truncated at any byte", async () => {
@@ -107,7 +106,7 @@ describe("handwritten lines", () => {
       { kind: "key", key: Buffer.from("b"), value: Buffer.from("2"), lease: 0n },
       { kind: "key", key: Buffer.from("a"), value: Buffer.from("1"), lease: 0n },
     ]);
-    expect(findings).toEqual({ edit: undefined, isInOrder: false });
+    expect(findings).toEqual({ keys: 2, isInOrder: false });
   });
 
   it("may have null fields, as jq writes them", async () => {

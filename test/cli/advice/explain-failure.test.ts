@@ -42,6 +42,7 @@ beforeAll(async () => {
     "user add bob:pw",
     "role add reader",
     "role grant-permission reader read mine",
+    "role grant-permission reader read own/ --prefix",
     "user grant-role bob reader",
     "put mine 1",
     "put mine 2",
@@ -204,7 +205,7 @@ const authErrors: readonly (readonly [user: string, ...Row])[] = [
     ["tree web/", "grant-permission ROLE read --prefix web/\n"],
     ["find a*b web/", "grant-permission ROLE read --prefix web/a\n"],
     ["export --prefix web/ {directory}/denied", "grant-permission ROLE read --prefix web/\n"],
-    ["export --auth --prefix mine {directory}/denied", "or the root role, which --auth requires"],
+    ["export --auth --prefix own/ --allow-empty {directory}/denied", "or the root role, which --auth requires"],
     ["diff --rev 3 --prefix web/", "lacks read permission on the compared keys"],
     ["lock job", "grant-permission ROLE readwrite --prefix job/\n"],
     ["elect job me", "grant-permission ROLE readwrite --prefix job/\n"],
@@ -305,21 +306,10 @@ describe("on a terminal", () => {
     expect(stderr).not.toContain(`  ${server.endpoint}: `);
   });
 
-  it.each([
-    ["member lst", `'litectl member' has no command "lst"; did you mean 'litectl member list'?\n`],
-    [
-      "help memer",
-      `Unknown help topic [\`memer\`]\n'litectl help' has no command "memer"; did you mean 'litectl help member'?\n`,
-    ],
-    ["help lease grnat", `'litectl lease' has no command "grnat"; did you mean 'litectl lease grant'?\n`],
-    [
-      "utl snapshot statsu",
-      `'litectl utl snapshot' has no command "statsu"; did you mean 'litectl utl snapshot status'?\n`,
-    ],
-    ["lease xyzzy", `'litectl lease' has no command "xyzzy"\n`],
-  ])("shows help and the closest command name for '%s'", async (line, remark) => {
-    const { exitCode, stdout, stderr } = await litectl(line.split(" "));
-    expect([exitCode, stderr]).toEqual([0, remark]);
+  it("shows help and the closest command name for an unknown help topic", async () => {
+    const { exitCode, stdout, stderr } = await litectl(["help", "memer"]);
+    const hint = `'litectl help' has no command "memer"; did you mean 'litectl help member'?`;
+    expect([exitCode, stderr]).toEqual([0, `Unknown help topic [\`memer\`]\n${hint}\n`]);
     expect(stdout).toMatch(/^Usage:$/m);
   });
 });
@@ -413,32 +403,49 @@ describe("without a terminal", () => {
     },
   );
 
-  const groupsOfEtcd = "alarm auth check downgrade endpoint lease member role snapshot user utl".split(" ");
-  const ownGroups = [...new Set(commands.flatMap(({ path }) => (path.length > 1 ? path.slice(0, 1) : [])))].filter(
-    (name) => !groupsOfEtcd.includes(name),
+  const groups = new Set(commands.map(({ path }) => path.slice(0, -1).join(" ")));
+  it.each([...groups].filter((group) => !["", "utl"].includes(group)))(
+    "fails on an unknown subcommand of %s",
+    async (group) => {
+      const { exitCode, stderr } = await litectl([...group.split(" "), "verfy", "prod"]);
+      expect([exitCode, stderr.split("\n")[0]]).toEqual([1, `Error: unknown command "verfy" for "litectl ${group}"`]);
+    },
   );
-  it.each(ownGroups)("fails on an unknown subcommand of %s, which etcdctl does not have", async (group) => {
-    const { exitCode, stderr } = await litectl([group, "verfy", "prod"]);
-    expect([exitCode, stderr.split("\n")[0]]).toEqual([1, `Error: unknown command "verfy" for "litectl ${group}"`]);
-  });
 
   it("reports an unknown help topic with etcdctl's text", async () => {
     await expect(litectl(["help", "memer"])).resolves.toMatchObject({ stderr: "Unknown help topic [`memer`]\n" });
   });
 
-  it("only prints the help for an unknown subcommand of etcdctl's groups, as etcdctl does", async () => {
-    await expect(litectl(["member", "lst"])).resolves.toMatchObject({ exitCode: 0, stderr: "" });
+  it("suggests the closest subcommand", async () => {
+    expect((await litectl(["snapshot", "svae", "x.db"])).stderr).toContain("Did you mean this?\n\tsave\n");
   });
 
-  it.each([
-    ["verfy", "verify"],
-    ["agnet", "agent"],
-  ])("fails on snapshot %s, which means a command that etcdctl does not have", async (typo, name) => {
-    const { exitCode, stderr } = await litectl(["snapshot", typo, "backups"]);
-    expect([exitCode, stderr]).toEqual([
-      1,
-      `Error: unknown command "${typo}" for "litectl snapshot"; did you mean 'litectl snapshot ${name}'?\n`,
-    ]);
+  it.each([[["auth", ""]], [["auth", "--", "enable"]]])("fails on %j, which runs no command", async (argv) => {
+    expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("expected a command") });
+  });
+
+  it("refuses to grant a permission for an empty key, as from an unset variable", async () => {
+    expect(await litectl(["role", "grant-permission", "app", "read", "", "--endpoints=127.0.0.1:1"])).toMatchObject({
+      exitCode: 128,
+      stderr: expect.stringContaining("add --prefix"),
+    });
+  });
+
+  // These commands take any number of arguments.
+  const variadic = ["cert create", "lock"];
+  it.each(
+    commands.filter(({ path }) => !variadic.includes(path.join(" "))).map((one) => [one.path.join(" "), one] as const),
+  )("%s refuses a surplus argument before it connects", async (_, { path, load }) => {
+    const { args = {}, flags = {} } = await load();
+    const required = Object.keys(flags).flatMap((name) => (flags[name]?.required === true ? `--${name}=3.7` : []));
+    const words = [...Object.keys(args).map((name) => (name === "permission type" ? "read" : "1")), "surplus"];
+    const endpoint = path[0] === "utl" ? [] : ["--endpoints=127.0.0.1:1"];
+    const { exitCode, stderr } = await litectl([...path, ...endpoint, ...required, ...words]);
+    expect([exitCode, stderr]).toEqual(
+      /completion|utl hashkv/.test(path.join(" "))
+        ? [1, expect.stringContaining("accepts 1 arg")]
+        : [128, expect.any(String)],
+    );
   });
 
   it("refuses to export to a name that looks like a prefix", async () => {

@@ -38,7 +38,7 @@ describe("get", () => {
   it.each([
     [["k"], { key: "k", rangeEnd: "", serializable: false }],
     [["a", "c"], { key: "a", rangeEnd: "c" }],
-    [["a", "c", "ignored"], { key: "a", rangeEnd: "c" }],
+    [["a", "c"], { key: "a", rangeEnd: "c" }],
     [["k", "--prefix"], { key: "k", rangeEnd: "l" }],
     [["", "--prefix"], { key: "\0", rangeEnd: "\0" }],
     [["k", "--from-key"], { key: "k", rangeEnd: "\0" }],
@@ -83,7 +83,7 @@ describe("get", () => {
 
 describe("put", () => {
   it("takes the value from the arguments, or else from all of stdin, byte for byte", async () => {
-    await expect(put(["k", "v", "ignored"], "stdin")).resolves.toMatchObject({ value: "v" });
+    await expect(put(["k", "v"], "stdin")).resolves.toMatchObject({ value: "v" });
     await expect(put(["k", ""], "stdin")).resolves.toMatchObject({ value: "" });
     await expect(put(["k"], "line\n")).resolves.toMatchObject({ value: "line\n" });
   });

@@ -314,9 +314,56 @@ onServers((server) => {
     expect(await server.pairs()).toEqual([]);
   });
 
-  it("import warns if --prefix selects no key of an export", async () => {
+  it("apply --prune refuses an export that has lost a line, unless the check is skipped", async () => {
+    await fill({ "c/a": "1", "c/b": "2" });
+    const { stdout } = await server.run("export", "--prefix=c/");
+    const argv = [
+      "apply",
+      "-f",
+      await file("cut.jsonl", stdout.replace(/.*"c\/b".*\n/, "")),
+      "--prefix=c/",
+      "--prune",
+      "--yes",
+    ];
+    expect(await server.run(...argv)).toMatchObject({
+      exitCode: 3,
+      stderr: expect.stringContaining("1 key instead of 2"),
+    });
+    expect(await server.pairs()).toHaveLength(2);
+    expect(await server.run(...argv, "--skip-hash-check")).toMatchObject({ exitCode: 0 });
+    expect(await server.pairs()).toHaveLength(1);
+  });
+
+  it.each([
+    [["export"], 1],
+    [["export", "--format=yaml"], 1],
+    [["diff", "--rev=1"], 2],
+  ])("%j refuses a prefix that no key ever had, but not one whose keys were deleted", async (argv, exitCode) => {
+    const stderr = expect.stringContaining('no key begins with "never/"');
+    expect(await server.run(...argv, "--prefix=never/")).toEqual({ exitCode, stdout: "", stderr });
+    expect(await server.run(...argv, "--prefix=never/", "--allow-empty")).toMatchObject({ exitCode: 0 });
+    await fill({ "emptied/a": "1" });
+    await server.run("del", "emptied/a");
+    expect(await server.run(...argv, "--prefix=emptied/")).toMatchObject({ exitCode: 0 });
+  });
+
+  it.each([
+    ["copy --prefix NAME/ there/", "begins with"],
+    ["move --prefix NAME/ there/", "begins with"],
+    ["revert --to=1 --prefix NAME/", "begins with"],
+    ["revert --to=1 NAME/a", "is named"],
+  ])("%s fails if no key ever matched, but not if the keys were deleted", async (line, problem) => {
+    const run = (name: string) => server.run(...line.replace("NAME", name).split(" "));
+    await fill({ "emptied/a": "1" });
+    await server.run("del", "emptied/a");
+    const stderr = expect.stringContaining(`no key ${problem} "emptid/`);
+    expect(await run("emptid")).toEqual({ exitCode: 1, stdout: "", stderr });
+    expect(await run("emptied")).toMatchObject({ exitCode: 0, stderr: "" });
+  });
+
+  it("import fails if --prefix selects no key of an export", async () => {
     const result = await server.run("import", await file("one.jsonl", '{"key":"a","value":"1"}'), "--prefix", "c/");
-    expect(result).toMatchObject({ exitCode: 0, stderr: expect.stringMatching(/no key of .* use --dest-prefix/) });
+    expect(result).toMatchObject({ exitCode: 128, stderr: expect.stringMatching(/no key of .* use --dest-prefix/) });
   });
 
   it("import treats the keys of a configuration file like those of an export", async () => {
@@ -350,7 +397,7 @@ onServers((server) => {
         await Promise.all(
           store.map(([name, value]) => server.client.as(bytes).put(Buffer.from(`/p/${name}`, "latin1"), value)),
         );
-        await server.output("export", "--prefix", "/p/", "--format", format, path);
+        await server.output("export", "--prefix", "/p/", "--allow-empty", "--format", format, path);
         const start = await revision();
         expect((await server.run(...apply)).stdout).toMatch(/^No changes/);
         expect(await revision()).toBe(start);
@@ -420,8 +467,11 @@ onServers((server) => {
       });
     });
 
-    it("warns if a file's name suggests another format than JSON Lines", async () => {
-      expect((await server.run("export", join(directory, "named.yaml"))).stderr).toContain("set --format");
+    it.each(["named.yaml", "named.json", "named.toml"])("needs --format to write %s", async (name) => {
+      const path = await file(name, "reviewed");
+      expect(await server.run("export", path)).toMatchObject({ exitCode: 128 });
+      expect(await readFile(path, "utf8")).toBe("reviewed");
+      expect(await server.run("export", path, "--format=jsonl")).toMatchObject({ exitCode: 0 });
     });
   });
 });

@@ -55,6 +55,7 @@ async function post(route: string, body: object, token = ""): Promise<Record<str
 beforeAll(async () => {
   cluster = await ManagedCluster.start(1, ["--bcrypt-cost=4", "--unsafe-no-fsync"]);
   await json("context", "add", "prod", "--from", cluster.adminFile);
+  await json("context", "use", "prod");
   await json("user", "add", "ada:secret");
   await json("role", "add", "app");
   await json("role", "grant-permission", "app", "readwrite", "k");

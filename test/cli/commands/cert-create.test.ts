@@ -133,6 +133,7 @@ onClusterTargets("the output of cert create", (target) => {
         await Promise.all(members.map((member) => member.start()));
         const run = (...args: string[]) => litectl(args, { XDG_CONFIG_HOME: directory });
         await run("context", "add", "classic", "--from", join(certs, "clients/root/bundle.json"));
+        await run("context", "use", "classic");
         expect((await run("user", "add", "root:secret")).exitCode).toBe(0);
         expect((await run("auth", "enable")).exitCode).toBe(0);
 

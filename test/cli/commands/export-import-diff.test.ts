@@ -226,10 +226,16 @@ describe.each(directions)("$name", ({ endpoints }) => {
       ].join("\n"),
     );
     await expect(imported("--remaining-ttl", "--dry-run", "--skip-hash-check")).resolves.toMatchObject({ stderr: "" });
-    await expect(imported("--remaining-ttl")).resolves.toEqual({
+    for (const flags of [[], ["--dry-run"], ["--existing=overwrite"]])
+      expect(await imported(...flags)).toMatchObject({
+        exitCode: 3,
+        stderr: expect.stringContaining("match its hash"),
+      });
+    expect(await destination.count({ all: true })).toBe(0);
+    await expect(imported("--remaining-ttl", "--skip-hash-check")).resolves.toEqual({
       exitCode: 0,
       stdout: "Imported 1 key, 1 lease\n",
-      stderr: `Warning: ${file()} was edited after it was exported: its content does not match its hash\n`,
+      stderr: "",
     });
     await expect(destination.leases.timeToLive(id)).resolves.toMatchObject({ grantedTtl: 100 });
   });
@@ -271,7 +277,7 @@ describe("handwritten lines", () => {
     expect(await piped(argv, `${lines}}`)).toEqual({
       exitCode: 0,
       stdout: "Imported 3 keys\n",
-      stderr: 'Warning: unknown fields are not imported: "comment"\n',
+      stderr: "",
     });
   });
 

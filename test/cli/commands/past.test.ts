@@ -146,7 +146,7 @@ onServers((server) => {
       exitCode: 128,
       stderr: expect.stringMatching(/^Error: invalid time "soon" for --at: /) as string,
     });
-    expect((await run("get", "k", "--at", "")).stderr).toBe("Warning: --at is empty and is ignored\n");
+    expect(await run("get", "k", "--at", "")).toMatchObject({ exitCode: 128, stdout: "" });
     expect(await run("revert", "k")).toMatchObject({
       exitCode: 128,
       stderr: expect.stringMatching(/'revert' needs --to with a revision of 1 or more, or --at with a time/) as string,

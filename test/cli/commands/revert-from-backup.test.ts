@@ -231,7 +231,7 @@ describe("with a continuous backup of another cluster", () => {
     ["--to=2 --from-backup=", "invalid backup URL"],
     ["--to=2 --from-backup=backups", "invalid backup URL"],
     ["--from-backup=file:///none", "'revert' needs --to"],
-    ["--from-backup=file:///none --at=", "'revert' needs --to"],
+    ["--from-backup=file:///none --at=", "--at is empty"],
     ["--from-backup=file:///none --at=soon", "invalid time"],
     ["--from-backup=file:///none --at=14:02 --rev=2", "`--at` and `--rev` cannot be set"],
     ["--from-backup=file:///none --to=2 --prefix --until=0", "--until needs a revision"],

@@ -43,8 +43,8 @@ it("is refused by an upgraded member, even if the only endpoint runs an earlier 
   expect(await finish(earlier, "--force")).toMatchObject({ exitCode: 0, stderr: "" });
 });
 
-it("finishes with a warning if all members run an earlier release", async () => {
-  const { exitCode, stderr } = await finish(await startMember([], false));
-  expect(stderr).toContain("do not check for connected clients");
-  expect(exitCode).toBe(0);
+it("needs --force if all members run an earlier release", async () => {
+  const url = await startMember([], false);
+  expect(await finish(url)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("or pass --force") });
+  expect(await finish(url, "--force")).toMatchObject({ exitCode: 0 });
 });

@@ -258,7 +258,7 @@ describe("snapshot agent --once with a URL", () => {
     });
   });
 
-  it("makes verify and restore warn if a wrong clock has put a lower revision last", async () => {
+  it("makes verify warn and restore refuse if a wrong clock has put a lower revision last", async () => {
     await using etcd = await startRealEtcd();
     const target = url("reordered");
     const save = () => onceAt(target, agentFlags(etcd.endpoint));
@@ -271,10 +271,13 @@ describe("snapshot agent --once with a URL", () => {
     const backup = (...words: string[]) => litectl(["backup", ...words, target]);
     const warning = expect.stringMatching(/the revision fell from 2 to 1 .* before the fall, use --at /);
     expect(await backup("verify")).toMatchObject({ exitCode: 0, stdout: warning });
-    expect(await backup("restore", "--output", source.path("1.db"))).toMatchObject({ exitCode: 0, stderr: warning });
+    const latest = ["restore", "--output", source.path("1.db")];
+    expect(await backup(...latest)).toMatchObject({ exitCode: 1, stderr: warning });
+    // This restore would be refused if the first had left a file.
+    expect(await backup(...latest, "--allow-uncertain")).toMatchObject({ exitCode: 0, stderr: warning });
     expect(await backup("restore", "--output", source.path("2.db"), "--rev=2")).toMatchObject({
       stdout: expect.stringContaining("Restored revision 2 "),
-      stderr: warning,
+      stderr: "",
     });
   });
 

@@ -34,8 +34,8 @@ describe("a watch", () => {
     expect(await parseWatch(words)).toMatchObject(expected);
   });
 
-  it("uses only the first of three keys, as etcdctl does", async () => {
-    expect(await parseWatch(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
+  it("refuses three keys, of which etcdctl would watch only the first", async () => {
+    await expect(parseWatch(["a", "b", "c"])).rejects.toThrow("bad number of arguments");
   });
 
   it("takes its keys from the environment", async () => {

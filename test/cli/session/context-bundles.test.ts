@@ -71,22 +71,24 @@ const pairFor = (user: string, issuer = ca): Promise<KeyPair> =>
   createClientPair(issuer, user, validFor(dayMs, Date.now()));
 
 describe("context add --from", () => {
-  it("stores private copies, and makes only the first context the default", async () => {
+  it("stores private copies, and leaves the default as it is", async () => {
     const { stdout, stderr } = await add("prod");
     expect(stdout).toMatch(
-      `Context prod added. It is the default.\nendpoints: https://${member.endpoint}\ncertificate: user root`,
+      `Context prod added. To make it the default, run: litectl context use prod\nendpoints: https://${member.endpoint}\ncertificate: user root`,
     );
     expect(stderr).toContain("The cluster has one member so far");
+    expect(contexts()).not.toHaveProperty("current");
     rmSync(bundleFile());
-    expect((await litectl("put", "k", "v")).stdout).toBe("OK\n");
+    expect((await litectl("--context=prod", "put", "k", "v")).stdout).toBe("OK\n");
     const { key = "", ...others } = contexts().contexts["prod"] ?? {};
     expect(Object.keys(others)).toEqual(["endpoints", "cacert", "cert"]);
     expect([key, dirname(key)].map((path) => statSync(path).mode & 0o777)).toEqual([0o600, 0o700]);
-    await litectl("context", "use", "");
+    await litectl("context", "use", "prod");
     expect(JSON.parse((await add("other", {}, "-w", "json")).stdout)).toMatchObject({
       outcome: "added",
       default: false,
     });
+    expect((await add("prod")).stdout).toContain("replaced. It is the default.");
   });
 
   it("keeps endpoints that the cluster does not advertise, and those of --endpoints", async () => {

@@ -37,8 +37,6 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
   it.each([
     [["tree", "--depth", "2"], "2  config/\n1  config/a\n1  config/b/\n1  one\n"],
     [["tree", "--sort", "count"], "2  config/\n1  one\n"],
-    [["find", "**"], "config/a\nconfig/b/c\none\n"],
-    [["find", "**", "--value", "of one"], "one: value of one\n"],
   ])("sees the readable keys with %j, and a notice", async (argv, stdout) => {
     expect(await asAda(...argv)).toEqual({ exitCode: 0, stdout, stderr: notice });
   });
@@ -48,13 +46,19 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
     expect(await asAda("find", "secret/*")).toMatchObject({ exitCode: 2, stdout: "" });
   });
 
-  it("exports the readable keys as a complete file", async () => {
-    const { exitCode, stdout, stderr } = await asAda("export");
-    expect([exitCode, stderr]).toEqual([0, notice]);
-    const lines = stdout.trimEnd().split("\n");
-    const records = lines.map((line) => JSON.parse(line) as { readonly key?: string });
-    expect(records.flatMap(({ key }) => key ?? [])).toEqual(["config/a", "config/b/c", "one"]);
-    expect(records.at(-1)).toMatchObject({ end: true, keys: 3 });
+  it.each([
+    [["export"], 1],
+    [["export", "--format=yaml"], 1],
+    [["find", "**"], 2],
+    [["diff", "--rev=2"], 2],
+  ])("is refused %j, whose result would be incomplete", async (argv, exitCode) => {
+    const stderr = expect.stringContaining("to readable keys: under config/, one\n");
+    expect(await asAda(...argv)).toEqual({ exitCode, stdout: "", stderr });
+  });
+
+  it("exports and searches a readable prefix", async () => {
+    expect((await asAda("export", "--prefix=config/")).stdout).toContain('"end":true,"keys":2');
+    expect(await asAda("find", "config/**")).toEqual({ exitCode: 0, stdout: "config/a\nconfig/b/c\n", stderr: "" });
   });
 
   it("lists the changes of the readable keys in revision order, and none of the others", async () => {
@@ -85,16 +89,14 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
     });
   });
 
-  it("compares the readable part of a prefix with another prefix", async () => {
-    const { exitCode, stdout } = await asAda("diff", "--prefix=on", "--dest-prefix=config/on");
-    expect([exitCode, stdout]).toEqual([1, expect.stringContaining("1 key compared: 0 identical, 1 missing")]);
-  });
-
   const to = (user: string, ...argv: string[]) => asAda("diff", member.endpoint, `--dest-user=${user}`, ...argv);
 
-  it("compares the keys that both users may read", async () => {
-    expect(await to("root:root")).toMatchObject({ exitCode: 0, stdout: "3 keys compared, all identical\n" });
-    expect(await to("bob:bob")).toMatchObject({ exitCode: 0, stdout: "1 key compared, all identical\n" });
+  it("compares only if both users may read all selected keys", async () => {
+    expect(await to("root:root")).toMatchObject({ exitCode: 2, stdout: "" });
+    expect(await to("bob:bob", "--prefix=config/", "--no-dest-prefix")).toMatchObject({
+      exitCode: 2,
+      stderr: expect.stringContaining("narrow --dest-prefix to readable keys: one"),
+    });
     const renamed = await to("root:root", "--prefix=config/", "--dest-prefix=config/b/");
     expect(renamed.stdout).toContain("3 keys compared: 0 identical, 2 missing, 1 surplus, 0 changed");
   });

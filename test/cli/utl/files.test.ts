@@ -366,7 +366,7 @@ describe("litectl utl", () => {
       expect(await run(...argv)).toMatch(/Usage:\n {2}litectl utl \[command\]/);
     }
     expect(await run("u")).toContain("litectl user [command]");
-    expect(await run("utl", "snapshot", "nosuch")).toContain("litectl utl snapshot [command]");
+    expect(await run("utl", "snapshot")).toContain("litectl utl snapshot [command]");
     expect(await run("utl", "help", "snapshot", "restore")).toContain("--bump-revision");
   });
 });

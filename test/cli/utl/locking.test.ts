@@ -72,7 +72,8 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member is stopped by %
 
   it("its state file is restored with all writes", async () => {
     const target = join(member.dataDir, `restored-${signal}`);
-    await run("utl", "snapshot", "restore", join(dir, "state-1.db"), "--skip-hash-check", "--data-dir", target);
+    const flags = ["--skip-hash-check", "--accept-loss", "--data-dir", target];
+    await run("utl", "snapshot", "restore", join(dir, "state-1.db"), ...flags);
     expect(await run("utl", "hashkv", target)).toBe(await run("utl", "hashkv", member.dataDir));
   });
 

@@ -9,12 +9,7 @@ import {
   parseFields,
   recordFromFields,
 } from "../../../src/admin/transfer/export-format.js";
-import {
-  type Findings,
-  type Numbered,
-  type ReadOptions,
-  readExport,
-} from "../../../src/admin/transfer/import-reader.js";
+import { type Numbered, type ReadOptions, readExport } from "../../../src/admin/transfer/import-reader.js";
 import { InputError } from "../../../src/base/go/go-formats.js";
 import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
@@ -135,13 +130,8 @@ async function* toStream(chunks: readonly Buffer[]): AsyncGenerator<Buffer> {
 
 async function checkExportRoundTrip(items: readonly Numbered<ContentRecord>[]): Promise<void> {
   const records = items.map(({ record }) => record);
-  let edit: string | undefined;
-  const onEnd = (findings: Findings): void => {
-    edit = findings.edit;
-  };
-  const again = await parseChunks([bytes(formatExport(records))], { hash: "check", onEnd });
+  const again = await parseChunks([bytes(formatExport(records))], { hash: "check" });
   must(again.refusal === undefined, `accepted records can be exported and read again (got ${again.refusal})`);
-  must(edit === undefined, `a fresh export is not reported as edited (got ${edit})`);
   const found = again.items.map(({ record }) => record);
   must(isSame(found, records), "an export survives a write/read round trip");
 }

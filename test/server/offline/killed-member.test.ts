@@ -1,5 +1,5 @@
 /** The offline tools on the directory of a member that was killed, and `utl migrate` on that of a running member. Needs `dist`. */
-import { copyFileSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished, vi } from "vitest";
@@ -44,7 +44,7 @@ it.each([
 });
 
 it.each(["SIGKILL", "SIGTERM"] as const)(
-  "after %s, the tools warn only if the state may lack the last writes",
+  "after %s, the tools warn, or refuse to copy, only if the state may lack the last writes",
   async (signal) => {
     await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
     await member.start();
@@ -55,10 +55,21 @@ it.each(["SIGKILL", "SIGTERM"] as const)(
       ["hashkv", member.dataDir],
       ["hashkv", file],
       ["snapshot", "status", file],
-      ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", join(member.dataDir, "restored")],
     ]) {
       const { exitCode, stderr } = await litectl(["utl", ...args]);
       expect([args, exitCode, stderr.includes("may lack the last writes")]).toEqual([args, 0, signal === "SIGKILL"]);
+    }
+    const output = join(member.dataDir, "copy");
+    for (const args of [
+      ["restore", file, "--data-dir", output],
+      ["convert", "--to=etcd", file, output],
+    ]) {
+      const { exitCode, stderr } = await litectl(["snapshot", ...args, "--skip-hash-check"]);
+      const expected = signal === "SIGKILL" ? [1, true, false] : [0, false, true];
+      expect([exitCode, stderr.includes("--accept-loss"), existsSync(output)]).toEqual(expected);
+      rmSync(output, { recursive: true, force: true });
+      expect(await litectl(["snapshot", ...args, "--skip-hash-check", "--accept-loss"])).toMatchObject({ exitCode: 0 });
+      rmSync(output, { recursive: true });
     }
   },
 );

@@ -37,9 +37,12 @@ export function read(text: string, entries: EntryList): void {
     for (; ; at++) {
       const line = trim ? lines[at]?.replace(/^[ \t]+/, "") : lines[at];
       if (line === undefined || !/^(?:#|$)/.test(line)) return;
-      if (!/^#[# ]/.test(line) && line.includes(delimiter))
+      if (line.includes(delimiter))
         entries.problems.add(
-          new ConfigError(at + 1, 'this may be a comment or a key: write "# " before a comment, or quote the key'),
+          new ConfigError(
+            at + 1,
+            "this may be a comment or a key: quote the key, or remove the delimiter from the comment",
+          ),
         );
     }
   };

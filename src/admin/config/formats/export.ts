@@ -10,12 +10,13 @@ import { type ConfigEntry, ConfigError, type EntryList, quoteName } from "../ent
  */
 export async function readExportedKeys(
   chunks: AsyncIterable<Uint8Array>,
-  prefix: KeyText,
+  { prefix, skipsHash }: { readonly prefix: KeyText; readonly skipsHash?: boolean | undefined },
   list: EntryList,
 ): Promise<{ readonly entries: readonly ConfigEntry[]; readonly isRelative: boolean }> {
   let findings: Findings | undefined;
   const skipped = { leased: 0, auth: 0 };
-  for await (const records of readExport(chunks, { hash: "skip", onEnd: (found) => (findings = found) })) {
+  const hash = skipsHash === true ? "skip" : "check";
+  for await (const records of readExport(chunks, { hash, onEnd: (found) => (findings = found) })) {
     for (const { record, line } of records) {
       if (record.kind === "user" || record.kind === "role") skipped.auth++;
       else if (record.kind !== "key") continue;
@@ -24,7 +25,6 @@ export async function readExportedKeys(
     }
   }
   const warn = (text: string): void => list.problems.warn(undefined, text);
-  if (findings?.warning !== undefined) warn(findings.warning);
   if (skipped.leased > 0)
     warn(`skipped ${formatCount(skipped.leased, "key")} with a lease, which only 'import' can restore`);
   if (skipped.auth > 0) warn("skipped the users and roles, which only 'import --auth' can restore");

@@ -9,16 +9,15 @@ import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { setImmediate as nextTick } from "node:timers/promises";
 import { errorCode } from "../../../base/error-values.js";
-import { byteText, byteTextToBytes, goQuote } from "../../../base/go/go-formats.js";
+import { byteText, byteTextToBytes } from "../../../base/go/go-formats.js";
 import { type KeyText, keyBytes, keyText } from "../../../base/keys/keys.js";
 import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, tooDeep } from "../entries.js";
 import { type Branch, buildTree, cannotHold } from "../key-tree.js";
 
 /** Each export is written to its own folder inside the target, and then moved up. Such a folder therefore marks an incomplete export. */
 const stagingName = /^\.litectl-export(?:-[\da-f]{16})?$/;
-/** Hidden files that are skipped without a warning. */
-const expectedHidden = /^\.(?:git.*|keep|DS_Store)$/;
-const skippedShownMax = 5;
+/** The hidden files of version control, editors and file managers, which are skipped. */
+const expectedHidden = /^\.(?:git.*|hg.*|svn|keep|DS_Store|_.*|editorconfig|idea|vscode|.*\.sw[a-p]|#.*)$/;
 
 function systemPath(path: KeyText): Buffer {
   return Buffer.from(path, "latin1");
@@ -66,7 +65,6 @@ export function folderInMemory(files: ReadonlyMap<KeyText, Uint8Array>): Folder 
 
 /** Adds the files below `folder`. Throws LimitError or a system error. */
 export function readFolder(folder: Folder, entries: EntryList): void {
-  const skipped: string[] = [];
   const visit = (directory: KeyText, parent: KeyText, depth: number): void => {
     const fileNames = new Set([...folder.list(directory)].toSorted());
     const addFile = (fileName: KeyText): void => {
@@ -74,10 +72,9 @@ export function readFolder(folder: Folder, entries: EntryList): void {
       const origin = byteText(keyBytes(path));
       if (stagingName.test(fileName))
         throw new ConfigError(origin, "an export to this folder did not finish: delete its files, and repeat it");
-      if (fileName.startsWith(".")) {
-        if (!expectedHidden.test(fileName)) skipped.push(goQuote(origin));
-        return;
-      }
+      if (expectedHidden.test(fileName)) return;
+      if (fileName.startsWith("."))
+        throw new ConfigError(origin, 'the file is hidden: remove it, or put "%" before its name to store it as a key');
       const name = parent + unescapeName(fileName, fileNames, origin);
       const stats = folder.stat(path);
       if (stats.isFile()) {
@@ -92,12 +89,6 @@ export function readFolder(folder: Folder, entries: EntryList): void {
     for (const fileName of fileNames) entries.problems.attempt(() => addFile(fileName));
   };
   visit("", "", 1);
-  if (skipped.length === 0) return;
-  const others = skipped.length > skippedShownMax ? ` and ${skipped.length - skippedShownMax} more` : "";
-  entries.problems.warn(
-    undefined,
-    `hidden files are skipped: ${skipped.slice(0, skippedShownMax).join(", ")}${others}`,
-  );
 }
 
 function readWithoutLinks(file: Buffer): Buffer {

@@ -35,16 +35,10 @@ export function read(text: string, { problems }: EntryList): readonly ConfigDocu
   return new Composer(text, problems).compose();
 }
 
-/**
- * The start of a placeholder that Maven or Gradle replaces in a Spring file, such as `@project.version@`. YAML reserves a leading "@"
- * without giving it a meaning, so the parser sees a letter instead. Scalars are taken from the original text.
- */
-const placeholderStart = /(?<=[\s[,])@(?=[\w.-]{1,200}@)/g;
-
 function parseEvents(text: string): readonly yaml.Event[] {
   try {
     // This limit only protects the parser's stack. The mapping enforces the exact one.
-    return yaml.parseEvents(text.replace(placeholderStart, "x"), { maxDepth: 2 * limits.depth });
+    return yaml.parseEvents(text, { maxDepth: 2 * limits.depth });
   } catch (error) {
     if (!(error instanceof yaml.YAMLException)) throw error;
     const line = error.mark && error.mark.line + 1;
@@ -148,7 +142,6 @@ class Composer {
       return this.problems.attempt(() => ({ kind: "binary", bytes: decodeBase64(text, this.line) })) ?? invalidNode;
     if (tag === "!!str" || event.style !== SCALAR_STYLE.PLAIN) return { kind: "string", text };
     if (text === "") return { kind: "null", text, isCommented: commentedValue.test(this.text) };
-    if (text.startsWith("@")) this.problems.warn(this.line, "the placeholder in @…@ is stored as written");
     return { kind: /^(?:~|null|Null|NULL)$/.test(text) ? "null" : "bare", text };
   }
 

@@ -26,6 +26,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     ...backupSourceFlags,
     ...backupPointFlags,
     ...newMemberFlags,
+    "allow-uncertain": Flags.boolean({ summary: "restore even if the state may not be the requested one" }),
     "bump-revision": integer({
       summary: "amount to add to the revision; by default 1000000000 or more, to reach a round number",
       sign: "unsigned",
@@ -46,7 +47,9 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     const { parseTarget } = await import("../../backup/backup-source.js");
     const { restoreBackup } = await import("../../backup/backup-restore.js");
     const source = { url, identity: flags.identity, timeline: flags.timeline, target: parseTarget(flags, this.given) };
-    await printer.write(await restoreBackup(source, destination, bumpRevision));
+    await printer.write(
+      await restoreBackup(source, destination, { bumpRevision, allowsUncertain: flags["allow-uncertain"] }),
+    );
   }
 
   private outputFile(path: string): string {

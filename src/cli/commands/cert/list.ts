@@ -1,10 +1,10 @@
 /** `cert list`: lists the client certificates that the cluster has issued. etcdctl has no such command. */
-import { BaseCommand, type Call } from "../../base-command.js";
+import { BaseCommand } from "../../base-command.js";
 import { formatRows, timestamp } from "../../cluster/trust-commands.js";
-import { badArguments } from "../../failure.js";
 import { writeError } from "../../terminal/streams.js";
 
 export default class CertList extends BaseCommand<typeof CertList> {
+  static override strict = true;
   static override summary = "Lists the client certificates";
   static override description =
     "Lists the serial number, user, status, expiry and description of each client certificate that has not expired. The\n" +
@@ -13,8 +13,7 @@ export default class CertList extends BaseCommand<typeof CertList> {
     "-w json prints {certificates: [{serial, user, status, expires, description}], rotation_started}.";
   static override isDestructive = false;
 
-  protected async execute({ args }: Call<typeof CertList>): Promise<void> {
-    if (args.length > 0) throw badArguments("'cert list' takes no arguments");
+  protected async execute(): Promise<void> {
     const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     const trust = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));

@@ -2,7 +2,7 @@
 import * as Flags from "@oclif/core/flags";
 import { shellQuote } from "../../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { badArguments, ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { requireConfirmation } from "../../terminal/prompts.js";
 import { writeError } from "../../terminal/streams.js";
@@ -11,6 +11,7 @@ import { writeError } from "../../terminal/streams.js";
 const defaultTimeoutMs = 120_000;
 
 export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
+  static override strict = true;
   static override summary = "Replaces the CAs";
   static override description =
     "Replaces the peer CA and the client CA without downtime, and revokes all join tokens. All members must be up. Existing\n" +
@@ -27,8 +28,7 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     yes: Flags.boolean({ summary: "do not ask for confirmation" }),
   };
 
-  protected async execute({ args, flags: { finish, force, yes } }: Call<typeof CertRotateCa>): Promise<void> {
-    if (args.length > 0) throw badArguments("'cert rotate-ca' takes no arguments");
+  protected async execute({ flags: { finish, force, yes } }: Call<typeof CertRotateCa>): Promise<void> {
     if (force && !finish) throw badArguments("--force needs --finish");
     const { isEtcdError } = await import("../../../client/index.js");
     const { findCheckingMember, trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
@@ -38,8 +38,9 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     const urls = session.endpoints.map((endpoint) => session.web(endpoint).url);
     const checker = finish && !force ? await findCheckingMember(session.raw, urls, session.deadline()) : undefined;
     if (finish && !force && checker === undefined)
-      await writeError(
-        "Warning: the members that respond run an earlier release, and do not check for connected clients.",
+      throw new Failure(
+        ExitCode.Error,
+        "the members that respond run an earlier release, and cannot check for connected clients: upgrade one, or pass --force",
       );
     const description = finish
       ? "Stop accepting the client certificates of the previous CA"

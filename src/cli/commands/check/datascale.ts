@@ -7,6 +7,7 @@ import { ExitCode, quietFailure } from "../../failure.js";
 const flags = checkFlags("datascale");
 
 export default class CheckDatascale extends BaseCommand<typeof CheckDatascale> {
+  static override strict = true;
   static override summary =
     "Checks the memory usage of holding data for different workloads on a given server endpoint";
   static override description =

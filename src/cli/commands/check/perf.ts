@@ -7,6 +7,7 @@ import { ExitCode, quietFailure } from "../../failure.js";
 const flags = checkFlags("perf");
 
 export default class CheckPerf extends BaseCommand<typeof CheckPerf> {
+  static override strict = true;
   static override summary = "Checks the performance of the etcd cluster";
   static override description =
     "Writes at the workload's rate for one minute, deletes the keys, and reports whether the cluster kept up.";

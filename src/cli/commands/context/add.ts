@@ -16,11 +16,12 @@ import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
   static override summary = "Saves connection settings under a name";
   static override description =
-    "Saves --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read.\n\n" +
+    "Saves --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read. Select the\n" +
+    "context with --context or LITECTL_CONTEXT, or make it the default with 'context use'.\n\n" +
     "--from takes the endpoints and certificates from a bundle: the admin.json of 'litecd init', or a file from 'cert issue\n" +
     "--bundle'. litectl stores its own copy of the certificates and the key, and asks the cluster for the addresses of all\n" +
-    "voters, unless --endpoints is set. If this is your only context, it becomes the default. Run the command again to\n" +
-    "update the addresses, or to store a newer bundle of the same cluster and user.\n\n" +
+    "voters, unless --endpoints is set. Run the command again to update the addresses, or to store a newer bundle of the\n" +
+    "same cluster and user.\n\n" +
     "Passwords are not stored. litectl prompts for the password, or reads the first line that --password-command prints.\n" +
     "That command runs without a shell, so use sh -c '...' for pipes and variables.\n\n" +
     "With --protected, you must type the context's name before changing its cluster. This also applies if you select the\n" +

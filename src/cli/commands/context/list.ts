@@ -2,9 +2,8 @@
 
 import { type Context, readContexts } from "../../../admin/connection/contexts.js";
 import { OperationError } from "../../../admin/operation-error.js";
-import { BaseCommand, type Call } from "../../base-command.js";
+import { BaseCommand } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 
@@ -16,13 +15,13 @@ interface ContextEntry {
 }
 
 export default class ContextList extends BaseCommand<typeof ContextList> {
+  static override strict = true;
   static override summary = "Lists the contexts";
   static override description =
     "Lists the contexts and marks the active one with *.\n\n" +
     'With -w json: {"contexts":[{"name":…,"used":true|false,"endpoints":[…],"user":…,"protected":true|false}]}.';
 
-  protected async execute({ args }: Call<typeof ContextList>): Promise<void> {
-    if (args.length > 0) throw badArguments("'context list' takes no arguments");
+  protected async execute(): Promise<void> {
     const { contexts, current } = readContexts();
     const { used, remark } = await this.activeContext(current);
     const printer = await this.reportPrinter();

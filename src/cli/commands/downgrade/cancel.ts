@@ -2,6 +2,7 @@
 import { BaseCommand } from "../../base-command.js";
 
 export default class DowngradeCancel extends BaseCommand<typeof DowngradeCancel> {
+  static override strict = true;
   static override summary = "Cancel the ongoing downgrade action to cluster";
 
   protected async execute(): Promise<void> {

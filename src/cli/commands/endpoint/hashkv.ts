@@ -7,6 +7,7 @@ import type { EndpointHash } from "../../output/results.js";
 import { chosenEndpoints, reportEndpointFailure } from "../../session/each-endpoint.js";
 
 export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
+  static override strict = true;
   static override summary = "Prints the KV history hash for each endpoint in --endpoints";
   static override isDestructive = false;
   static override flags = {

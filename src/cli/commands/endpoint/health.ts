@@ -10,6 +10,7 @@ import type { Session } from "../../session/session.js";
 import { writeError } from "../../terminal/streams.js";
 
 export default class EndpointHealthCheck extends BaseCommand<typeof EndpointHealthCheck> {
+  static override strict = true;
   static override summary = "Checks the healthiness of endpoints specified in `--endpoints` flag";
   static override isDestructive = false;
   static override flags = endpointFlags;

@@ -10,6 +10,7 @@ import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
 export default class EndpointStatusList extends BaseCommand<typeof EndpointStatusList> {
+  static override strict = true;
   static override summary = "Prints out the status of endpoints specified in `--endpoints` flag";
   static override isDestructive = false;
   static override flags = {

@@ -5,6 +5,7 @@ import { ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class LeaseList extends BaseCommand<typeof LeaseList> {
+  static override strict = true;
   static override summary = "List all active leases";
   static override isDestructive = false;
 

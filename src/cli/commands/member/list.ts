@@ -4,6 +4,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { getFlags, isSerializable } from "../get.js";
 
 export default class MemberList extends BaseCommand<typeof MemberList> {
+  static override strict = true;
   static override summary = "Lists all members in the cluster";
   static override isDestructive = false;
   static override flags = {

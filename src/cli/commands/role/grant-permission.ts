@@ -5,7 +5,6 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
-import { writeLog } from "../../terminal/streams.js";
 
 const types: ReadonlyMap<string, Permission["permType"]> = new Map([
   ["READ", 0],
@@ -32,13 +31,9 @@ export default class RoleGrantPermission extends BaseCommand<typeof RoleGrantPer
     const permType = types.get(typeName.toUpperCase());
     if (permType === undefined) throw badArguments(`invalid permission type: ${typeName}`);
     const range = permissionRange(args.slice(2), flags);
+    if (firstKey === "" && range.rangeEnd.length === 0)
+      throw badArguments("the key is empty: to grant access to all keys, add --prefix");
     await using session = await this.connect("change");
-    if (firstKey === "" && range.rangeEnd.length === 0) {
-      await writeLog(
-        "warn",
-        "an empty key grants access only to the key \\x00; add --prefix or --from-key to cover all keys",
-      );
-    }
     const request = { name: role, perm: { permType, ...range } };
     const response = await session.raw.auth.roleGrantPermission(request, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} updated` });

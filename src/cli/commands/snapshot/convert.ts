@@ -6,7 +6,7 @@ import { utf8Path } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import type { FlagTable } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { warnIfIncomplete, withOfflineTools } from "../../snapshot/offline-tools.js";
+import { checkComplete, stateFileFlags, withOfflineTools } from "../../snapshot/offline-tools.js";
 import { writeError } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
@@ -20,7 +20,7 @@ export default class SnapshotConvert extends UtlCommand<typeof SnapshotConvert> 
   static override examples = ["litectl snapshot convert --to etcd litecd.db etcd.db"];
   static override args = { filename: Args.string({ required: true }), output: Args.string({ required: true }) };
   static override flags = {
-    "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
+    ...stateFileFlags,
     to: Flags.string({ summary: "format of the output; must be etcd", default: "" }),
   };
   static override baseFlags: FlagTable = BaseCommand.baseFlags;
@@ -32,11 +32,11 @@ export default class SnapshotConvert extends UtlCommand<typeof SnapshotConvert> 
     if (to === "-") throw badArguments("snapshot convert cannot write to stdout: name a file");
     if (flags.to !== "etcd") throw badArguments("snapshot convert needs --to etcd");
     const printer = await this.printer("summary");
+    await checkComplete(from, flags);
     const hashCheck = flags["skip-hash-check"] ? "skip" : "check";
     const { revision, hasTrust } = await withOfflineTools((tools) =>
       tools.convertToEtcd({ from: utf8Path(from), to: utf8Path(to), hashCheck }),
     );
-    await warnIfIncomplete(from);
     const message = `Converted the snapshot at revision ${revision} to ${to}`;
     await printer.write({ kind: "summary", message, counts: { revision: BigInt(revision) } });
     const trust = hasTrust ? ", or the cluster's CAs, join tokens and list of revoked certificates" : "";

@@ -7,6 +7,7 @@ import { duration } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 
 export default class TokenCreate extends BaseCommand<typeof TokenCreate> {
+  static override strict = true;
   static override summary = "Creates a join token";
   static override description =
     "Creates a token for 'litecd join', and prints it or writes it to --file. The token cannot be shown again. It gives\n" +
@@ -20,8 +21,7 @@ export default class TokenCreate extends BaseCommand<typeof TokenCreate> {
     ttl: duration({ summary: "time until the token expires, such as 1h or 7d; 0 means never", days: true }),
   };
 
-  protected async execute({ args, flags }: Call<typeof TokenCreate>): Promise<void> {
-    if (args.length > 0) throw badArguments("'token create' takes no arguments");
+  protected async execute({ flags }: Call<typeof TokenCreate>): Promise<void> {
     refuseEmptyFlags(this.given, ["file"]);
     if (flags.overwrite && flags.file === "") throw badArguments("--overwrite needs --file");
     const request = { ttlSeconds: flags.ttl === 0n ? 0n : ttlSeconds(flags.ttl), description: flags.description };

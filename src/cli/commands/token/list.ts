@@ -1,17 +1,16 @@
 /** `token list`: lists the join tokens, without their secrets. etcdctl has no such command. */
-import { BaseCommand, type Call } from "../../base-command.js";
+import { BaseCommand } from "../../base-command.js";
 import { formatRows, timestamp } from "../../cluster/trust-commands.js";
-import { badArguments } from "../../failure.js";
 
 export default class TokenList extends BaseCommand<typeof TokenList> {
+  static override strict = true;
   static override summary = "Lists the join tokens";
   static override description =
     "Lists the ID, expiry and description of each valid join token.\n\n" +
     "-w json prints {tokens: [{id, created, expires, description}]}. expires is null for a token that never expires.";
   static override isDestructive = false;
 
-  protected async execute({ args }: Call<typeof TokenList>): Promise<void> {
-    if (args.length > 0) throw badArguments("'token list' takes no arguments");
+  protected async execute(): Promise<void> {
     const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     const status = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));

@@ -8,6 +8,7 @@ import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 export default class UtlDefrag extends UtlCommand<typeof UtlDefrag> {
+  static override strict = true;
   static override summary = "Defragments the storage of the etcd";
   static override usage = "utl defrag --data-dir <directory>";
   static override description =

@@ -7,6 +7,7 @@ import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 export default class UtlMigrate extends UtlCommand<typeof UtlMigrate> {
+  static override strict = true;
   static override summary =
     "Migrates schema of etcd data dir files to make them compatible with different etcd version";
   static override usage = "utl migrate --data-dir <directory> --target-version <X.Y>";

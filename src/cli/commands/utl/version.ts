@@ -4,6 +4,7 @@ import { UtlCommand } from "../../utl-command.js";
 import { versionText } from "../../version.js";
 
 export default class UtlVersion extends UtlCommand<typeof UtlVersion> {
+  static override strict = true;
   static override summary = "Prints the version of etcdutl";
 
   protected async execute(): Promise<void> {

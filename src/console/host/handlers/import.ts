@@ -145,11 +145,6 @@ async function checkExport({ chunks }: ConfigSource, plan: ImportPlan): Promise<
   };
   const records = (): ReturnType<typeof readExport> => readExport(chunks(), { hash: "check", onEnd });
   await checkRecords(plan, records());
-  const { edit, warning, isInOrder }: Partial<Findings> = findings ?? {};
-  if (isInOrder === false) await rejectConflictingDuplicates(plan, records(), "remove one of them");
-  const remarks = [edit && `The file was edited after it was exported: ${edit}`, warning && `Warning: ${warning}`];
-  return {
-    records: () => readExport(chunks(), { hash: "skip" }),
-    remarks: remarks.filter((remark) => remark !== undefined),
-  };
+  if (findings?.isInOrder === false) await rejectConflictingDuplicates(plan, records(), "remove one of them");
+  return { records: () => readExport(chunks(), { hash: "skip" }), remarks: [] };
 }

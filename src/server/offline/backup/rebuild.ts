@@ -237,6 +237,12 @@ export class Rebuild {
       throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${obstacle}`, point);
     const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, choose a revision instead of a time`;
     const tooLate = `the last writes up to revision ${snapshot.revision} have no reliable time, and may be later than the requested one`;
+    const doubts = [
+      ...(fork === undefined ? [] : [fork]),
+      ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
+      ...(timeStop?.doubtsSnapshot === true ? [tooLate] : []),
+      ...(target.kind === "latest" ? explainRevisionDrop(timeline).map(({ message }) => message) : []),
+    ];
     return {
       ...point,
       timeline: timeline.id,
@@ -244,13 +250,8 @@ export class Rebuild {
       hashes: hashes + (isConfirmed || unconfirmed !== undefined ? 0 : 1),
       unconfirmed,
       isAtRevision: target.kind === "revision" || revisionIndex === index,
-      warnings: [
-        ...[fork, unconfirmed].filter((doubt) => doubt !== undefined),
-        ...bypassed(timeline, plan, point),
-        ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
-        ...(timeStop?.doubtsSnapshot === true ? [tooLate] : []),
-        ...(target.kind === "time" ? [] : explainRevisionDrop(timeline).map(({ message }) => message)),
-      ],
+      doubts,
+      warnings: [...doubts, ...(unconfirmed === undefined ? [] : [unconfirmed]), ...bypassed(timeline, plan, point)],
     };
   }
 

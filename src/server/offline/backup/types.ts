@@ -25,6 +25,8 @@ export interface ReachedPoint extends RestorePoint {
   readonly entries: number;
   /** The number of state hashes, recorded by the cluster, that the replayed state has matched. */
   readonly hashes: number;
+  /** The reasons why the state may not be the requested one. They are also in `warnings`. */
+  readonly doubts: readonly string[];
   /** The warning, if no recorded hash confirms the state. It is also in `warnings`. */
   readonly unconfirmed: string | undefined;
   /** Whether a restore to `revision` gives the same state. If not, leases or users may have changed after that revision. */

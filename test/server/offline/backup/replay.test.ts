@@ -189,7 +189,7 @@ describe("a restore to a time", () => {
       await writer.mark(20_000).put("c").ship();
       expect(writer.state.reader.revisionAt(startMs / 1000 + 10, 0)).toMatchObject({ revision: 2, isDoubtful: true });
       const warnings = [expect.stringContaining("no reliable time")];
-      expect(await backup.restore(atMs(10_000))).toMatchObject({ revision: 2, warnings });
+      expect(await backup.restore(atMs(10_000))).toMatchObject({ revision: 2, warnings, doubts: warnings });
       expect(await backup.restore(atMs(500))).toMatchObject({ revision: 1, warnings: [] });
     },
   );

@@ -10,7 +10,7 @@ import { singleArgument } from "../../../command-line/argument-checks.js";
 import { integer } from "../../../command-line/flags.js";
 import { badArguments } from "../../../failure.js";
 import { newMemberFlags, parseNewMember } from "../../../snapshot/new-member-flags.js";
-import { type OfflineTools, warnIfIncomplete, withOfflineTools } from "../../../snapshot/offline-tools.js";
+import { checkComplete, type OfflineTools, stateFileFlags, withOfflineTools } from "../../../snapshot/offline-tools.js";
 import { type Amount, byteMeter, ProgressLine } from "../../../terminal/progress-line.js";
 import { writeLog } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
@@ -24,7 +24,7 @@ export const restoreFlags = {
     sign: "unsigned",
   }),
   "mark-compacted": Flags.boolean({ summary: "mark the bumped revision as compacted (required with --bump-revision)" }),
-  "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
+  ...stateFileFlags,
 };
 
 export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRestore> {
@@ -43,6 +43,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
     }
     const member = parseNewMember(values);
     const { dataDir } = member;
+    await checkComplete(snapshot, values);
     await writeLog("info", "restoring snapshot", { path: snapshot, "data-dir": dataDir });
     const { clusterId, memberId } = await withProgress((tools, onProgress, signal) =>
       tools.restoreSnapshot({
@@ -54,7 +55,6 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
         bumpRevision: values["bump-revision"],
       }),
     );
-    await warnIfIncomplete(snapshot);
     const ids = { "cluster-id": hexId(clusterId), "local-member-id": hexId(memberId) };
     await writeLog("info", "restored snapshot", { path: snapshot, "data-dir": dataDir, ...ids });
   }
