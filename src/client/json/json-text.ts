@@ -1,6 +1,6 @@
 /** Converts between JSON text and values without changing them. An integer beyond ±(2^53 - 1) is a bigint. */
-import { randomUUID } from "node:crypto";
 import { types } from "node:util";
+import { nodeCrypto } from "../../base/lazy-builtins.js";
 
 /** Matches each string and number of valid JSON. */
 const scalars = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi;
@@ -12,7 +12,7 @@ export function parseJson(text: string): unknown {
   const parsed: unknown = JSON.parse(text);
   if (!longNumber.test(text)) return parsed;
   // Node 20 does not pass a number's text to the reviver, so large integers travel as strings with a unique prefix.
-  const prefix = randomUUID();
+  const prefix = nodeCrypto().randomUUID();
   const quoted = text.replace(scalars, (token) => {
     if (/^-?\d+$/.test(token)) return Number.isSafeInteger(Number(token)) ? token : `"${prefix}${token}"`;
     if (token.startsWith('"') || Number.isFinite(Number(token))) return token;
@@ -32,7 +32,7 @@ export function stringifyJson(root: unknown): string {
     if (problem !== undefined) throw unsupported(problem, key);
     const isLarge = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
     if (typeof value !== "bigint" && !isLarge) return value;
-    prefix ??= randomUUID();
+    prefix ??= nodeCrypto().randomUUID();
     // With an exponent, a large number is read back as a number.
     return prefix + (isLarge ? value.toExponential() : value);
   });
