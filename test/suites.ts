@@ -71,6 +71,8 @@ const quickOnLitecd = [
   ),
 ].flat();
 
+// These tests kill and freeze processes, and mostly wait for leases to expire.
+const lockedCommands = take("cli/terminal/locked-command");
 const sdk = take("client");
 
 /** The SDK tests that run again on the grpc-js transport: all scenarios, and the other tests that depend most on the transport. */
@@ -153,7 +155,7 @@ export const suites: readonly Suite[] = [
   { name: "proxy", stage: "waiting", files: take("proxy"), env: partlyOnBinary },
   { name: "docs", stage: "waiting", files: take("docs examples"), env: onBinary },
   { name: "packaging", stage: "waiting", files: take("package release deploy kubernetes ci bench"), env: onBinary },
-  { name: "crashes", stage: "waiting", files: take("crash"), env: partlyOnBinary },
+  { name: "crashes", stage: "waiting", files: [...take("crash"), ...lockedCommands], env: partlyOnBinary },
   { name: "clusters", stage: "clusters", files: take("cluster"), env: onBinary },
   { name: "chaos", stage: "alone", files: take("chaos"), env: partlyOnBinary },
   { name: "transcripts", stage: "alone", files: take("golden"), env: onBinary },

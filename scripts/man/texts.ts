@@ -36,6 +36,7 @@ const exitMeanings: Readonly<Record<keyof typeof ExitCode, string>> = {
   InvalidInput: "Invalid input on stdin or in a file.",
   BadFeature: "Unsupported value or output format.",
   Interrupted: "The server cancelled a watch, or a snapshot could not be saved.",
+  LockBusy: "'lock --wait' did not get the lock in time.",
   TimedOut: "The condition of 'wait' was not met in time.",
   BadArguments: "Invalid arguments, or unusable TLS files.",
   BrokenPipe: "The reader of the output closed the pipe.",

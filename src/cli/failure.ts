@@ -1,7 +1,7 @@
 /** `Failure`, the error that ends a command, and etcdctl's exit codes. */
 import { OperationError, type OperationErrorKind } from "../admin/operation-error.js";
 
-/** The exit codes of etcdctl, plus 124 and 141, which follow shell conventions. */
+/** The exit codes of etcdctl, plus 75, 124 and 141, which follow shell conventions. */
 export const ExitCode = {
   /** Also used when no key is found or deleted, and after printing help. */
   Success: 0,
@@ -15,6 +15,8 @@ export const ExitCode = {
   BadFeature: 4,
   /** The server cancelled the operation, or a snapshot failed. */
   Interrupted: 5,
+  /** `lock --wait` did not get the lock. EX_TEMPFAIL of sysexits.h, because the command under the lock may be timeout(1). */
+  LockBusy: 75,
   /** A wait timed out. Same code as timeout(1). */
   TimedOut: 124,
   /** Wrong number or form of arguments. */

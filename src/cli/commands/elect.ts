@@ -3,10 +3,11 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
-import { aborted, abortOnInterrupt } from "../../base/signals.js";
+import { abortOnInterrupt } from "../../base/signals.js";
 import type { Codec } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
+import { Holder } from "../lock/holder.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 
@@ -39,19 +40,13 @@ const sessionTtl = 60;
 async function campaign(session: Session, name: Uint8Array, proposal: Uint8Array): Promise<void> {
   const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
   const { campaignIn } = await import("../../client/concurrency/election.js");
-  await using lease = await session.client.leases.grant(sessionTtl, noDeadline);
-  const signal = abortOnInterrupt();
+  await using holder = new Holder(await session.client.leases.grant(sessionTtl, noDeadline));
+  const { lease, signal } = holder;
+  const expired = "elect: session expired";
   const held = await campaignIn(session.client, name, proposal, { lease, signal }).catch((error: unknown) => {
-    throw lease.signal.aborted || isKeyDeleted(error) ? sessionExpired() : error;
+    throw lease.signal.aborted || isKeyDeleted(error) ? new Failure(ExitCode.Error, expired) : error;
   });
-  await session.print({ kind: "range", response: await session.raw.kv.range({ key: held.keyBytes }, noDeadline) });
-  const end = await Promise.race([aborted(signal), lease.lost]);
-  if (end !== "interrupted") throw sessionExpired();
-  await held.release(noDeadline);
-}
-
-function sessionExpired(): Failure {
-  return new Failure(ExitCode.Error, "elect: session expired");
+  await holder.holdUntilInterrupted(session, held, expired);
 }
 
 /** Preserves proposals that are not valid UTF-8. */

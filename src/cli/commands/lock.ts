@@ -1,16 +1,14 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
 import * as Args from "@oclif/core/args";
 import { status } from "../../../proto/status.js";
-import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
+import { byteText, byteTextToBytes, milliseconds } from "../../base/go/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
-import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
-import type { Claim } from "../../client/concurrency/claim.js";
+import type { Held } from "../../client/concurrency/types.js";
 import { BaseCommand, type Call } from "../base-command.js";
-import { integer } from "../command-line/flags.js";
+import { duration, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
-import { noDeadline } from "../session/each-endpoint.js";
+import { Holder } from "../lock/holder.js";
 import type { Session } from "../session/session.js";
-import { runCommand } from "../terminal/run-command.js";
 
 /** Lease TTL in seconds if `--ttl` is not positive. */
 const ttlFallback = 60;
@@ -19,57 +17,92 @@ export default class Lock extends BaseCommand<typeof Lock> {
   static override summary = "Acquires a named lock";
   static override description =
     "Acquires a named lock and holds it until the command exits. Without a command, holds it until interrupted.\n" +
-    "The command gets ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.";
+    "The command gets litectl's standard input and signals, and ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.\n\n" +
+    "If the lock is lost, or its lease cannot be renewed, the command and its children get SIGTERM, and then SIGKILL before\n" +
+    "the lease can expire. Raise --ttl for a command that must survive a longer outage.\n\n" +
+    "The exit code is that of the command, 1 if the lock was lost, or 75 if --wait expires first.";
   static override usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   static override category = "concurrency";
   static override isDestructive = false;
-  static override examples = ["litectl lock deploy -- make deploy"];
+  static override examples = [
+    "litectl lock deploy -- make deploy",
+    "litectl lock migration --wait 0 --ttl 60 -- psql < migration.sql",
+  ];
   static override args = { lockname: Args.string({ required: true }), "exec-command": Args.string() };
-  static override flags = { ttl: integer({ summary: "session TTL in seconds", default: 10n, counts: "seconds" }) };
+  static override flags = {
+    ttl: integer({ summary: "session TTL in seconds", default: 10n, counts: "seconds" }),
+    wait: duration({
+      summary: "maximum wait for the lock; 0 tries once",
+      counts: "seconds",
+      days: true,
+      defaultHelp: async () => "no limit",
+    }),
+  };
 
-  protected async execute({ args, flags: { ttl } }: Call<typeof Lock>): Promise<void> {
+  protected async execute({ args, flags: { ttl, wait } }: Call<typeof Lock>): Promise<void> {
     const [name, ...command] = args;
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
+    if (wait < 0n)
+      throw badArguments("--wait must not be negative: use 0 to try once, or omit it to wait without a limit");
     // When `lock` runs a command, it prints nothing itself, so any output format is accepted.
     await using session = await this.connect(command.length === 0 ? "range" : undefined);
-    const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
-    const { claimLock } = await import("../../client/concurrency/lock.js");
-    // Disposing of the lease revokes it, which also deletes the lock's key.
-    await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, noDeadline);
-    const signal = abortOnInterrupt();
-    const held = await claimLock(session.client, byteTextToBytes(name), { lease, signal }).catch((error: unknown) => {
-      throw lease.signal.aborted || isKeyDeleted(error)
-        ? new Failure(ExitCode.Error, status.MutexSessionExpired.message)
-        : error;
-    });
-    if (command.length > 0) return await runWithLock(held, command);
-    await show(session, held.keyBytes);
-    const end = await Promise.race([aborted(signal), lease.lost]);
-    if (end !== "interrupted") throw new Failure(ExitCode.Error, "session expired");
-    await held.release(noDeadline);
+    const endMs = performance.now() + (this.given.has("wait") ? milliseconds(wait) : Number.POSITIVE_INFINITY);
+    const lease = await session.client.leases.grant(
+      ttl > 0n ? Number(ttl) : ttlFallback,
+      requestDeadline(session, endMs),
+    );
+    await using holder = new Holder(lease);
+    const { held, revision } = await acquire(session, byteTextToBytes(name), holder, endMs);
+    if (command.length === 0) return await holder.holdUntilInterrupted(session, held, "session expired");
+    const { runWhileHeld } = await import("../lock/run-while-held.js");
+    // After an outage during the wait, the lease may be so close to its end that the command would be stopped at once.
+    if (lease.remainingMs < lease.ttl * 500) await lease.refresh({ ...session.deadline(), signal: holder.signal });
+    if (held.signal.aborted) throw new Failure(ExitCode.Error, status.MutexSessionExpired.message);
+    if (holder.signal.aborted) throw new Failure(ExitCode.Error, "context canceled");
+    // As in etcdctl, these variables keep their values if they are already set.
+    const variables = { ETCD_LOCK_KEY: byteText(held.keyBytes), ETCD_LOCK_REV: `${revision}` };
+    const ending = await runWhileHeld(held, command, { ...variables, ...exactEnvironment() });
+    if (!(await holder.release(held)))
+      throw new Failure(ExitCode.Error, "the lock was lost before the command's end was confirmed");
+    if (ending.kind !== "success")
+      throw new Failure(ending.kind === "failed" ? ending.exitCode : ExitCode.Error, ending.text);
   }
 }
 
-async function show(session: Session, key: Uint8Array): Promise<void> {
-  const response = await session.raw.kv.range({ key }, noDeadline);
-  if (response.kvs.length === 0) throw new Failure(ExitCode.Error, "lock lost on init");
-  await session.print({ kind: "range", response });
+/** A short `--wait` still needs time for its requests. */
+function requestDeadline(session: Session, endMs: number): { timeoutMs: number } {
+  return { timeoutMs: Math.max(endMs - performance.now(), session.deadline().timeoutMs) };
 }
 
-/**
- * Runs the command and releases the lock. As in etcdctl, ETCD_LOCK_KEY and ETCD_LOCK_REV keep their values if they are already set. If the
- * command fails, throws Failure with the command's exit code.
- */
-async function runWithLock(held: Claim, command: readonly string[]): Promise<void> {
-  const variables = { ETCD_LOCK_KEY: byteText(held.keyBytes), ETCD_LOCK_REV: `${held.acquiredRevision}` };
-  const ending = await withSignalsIgnored(() => runCommand(command, { ...variables, ...exactEnvironment() }));
-  await held.release(noDeadline);
-  switch (ending.kind) {
-    case "success":
-      return;
-    case "failed":
-      throw new Failure(ending.exitCode, ending.text);
-    case "notStarted":
-      throw new Failure(ExitCode.Error, ending.text);
+/** Waits for the lock until `endMs`. `revision` is the revision at which the lock was found to be held. */
+async function acquire(
+  session: Session,
+  name: Uint8Array,
+  { lease, signal }: Holder,
+  endMs: number,
+): Promise<{ held: Held; revision: bigint }> {
+  const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
+  const { claimLock, tryLock } = await import("../../client/concurrency/lock.js");
+  const busy = new Failure(ExitCode.LockBusy, "the lock is held by another client; raise --wait to wait longer");
+  let isBusy = false;
+  try {
+    // The first attempt distinguishes a busy lock from a server that does not respond.
+    if (Number.isFinite(endMs)) {
+      const held = await tryLock(session.client, name, { lease, signal, ...requestDeadline(session, endMs) });
+      if (held !== undefined) return { held, revision: held.fencingToken };
+      if (performance.now() >= endMs) throw busy;
+      isBusy = true;
+    }
+    const held = await claimLock(session.client, name, {
+      lease,
+      signal,
+      timeoutMs: Math.max(0, endMs - performance.now()),
+    });
+    return { held, revision: held.acquiredRevision };
+  } catch (error) {
+    if (isBusy && session.isError(error, "TimedOut")) throw busy;
+    throw lease.signal.aborted || isKeyDeleted(error)
+      ? new Failure(ExitCode.Error, status.MutexSessionExpired.message)
+      : error;
   }
 }

@@ -1,12 +1,13 @@
 /** Runs a user-supplied program, such as an editor or the command passed to `watch` or `lock`. */
 import { spawn } from "node:child_process";
+import { pipeline } from "node:stream";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
 
 /**
  * How a command ended. `text` is the error text that Go would print. `exitCode` lets the caller exit with the same status as the command.
  */
-type CommandOutcome =
+export type CommandOutcome =
   | { readonly kind: "success" }
   | { readonly kind: "failed"; readonly text: string; readonly exitCode: number }
   | { readonly kind: "notStarted"; readonly text: string };
@@ -15,19 +16,34 @@ type CommandOutcome =
  * Runs a command with `env` as its entire environment. The command inherits stdout and stderr, and its stdin is either empty or inherited.
  * Arguments and environment values may contain arbitrary bytes.
  */
-export function runCommand(
+export async function runCommand(
   command: readonly string[],
   env: NodeJS.ProcessEnv,
   stdin: "ignore" | "inherit" = "ignore",
 ): Promise<CommandOutcome> {
+  return await startCommand(command, env, { stdin, detached: false }).ended;
+}
+
+export type CommandStdin = "ignore" | "inherit" | AsyncIterable<Buffer>;
+
+/** Like `runCommand`, but also returns the process ID. With `detached`, the command gets its own session and process group. */
+export function startCommand(
+  command: readonly string[],
+  env: NodeJS.ProcessEnv,
+  { stdin, detached }: { stdin: CommandStdin; detached: boolean },
+): { pid: number | undefined; ended: Promise<CommandOutcome> } {
   const [program = ""] = command;
   const [executable = "", ...args] =
     isValidUtf8(command) && isValidUtf8(Object.values(env)) ? command : viaShell(command, env);
-  return new Promise((resolve) => {
-    const child = spawn(executable, args, { env, stdio: [stdin, "inherit", "inherit"] });
+  const input = typeof stdin === "string" ? stdin : "pipe";
+  const child = spawn(executable, args, { env, detached, stdio: [input, "inherit", "inherit"] });
+  // A command need not read all of its input.
+  if (child.stdin) pipeline(stdin, child.stdin, () => {});
+  const ended = new Promise<CommandOutcome>((resolve) => {
     child.once("error", (error) => resolve({ kind: "notStarted", text: startFailure(program, error) }));
     child.once("close", (code, signal) => resolve(toOutcome(code, signal)));
   });
+  return { pid: child.pid, ended };
 }
 
 function isValidUtf8(words: readonly (string | undefined)[]): boolean {
