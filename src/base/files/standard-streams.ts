@@ -13,13 +13,14 @@ export function prepareStandardStreams(): void {
   if (process.platform === "linux") for (const fd of [1, 2]) reopenPipe(fd);
 }
 
+const open = (from: number): number => openSync(`/proc/self/fd/${from}`, constants.O_WRONLY | constants.O_NONBLOCK);
+
 /**
  * The runtime makes a pipe non-blocking. That flag is shared with the other programs of a script, whose writes would then fail whenever the
  * pipe is full. A pipe that is opened again has flags of its own.
  */
 function reopenPipe(fd: number): void {
   if (!fstatSync(fd).isFIFO()) return;
-  const open = (from: number): number => openSync(`/proc/self/fd/${from}`, constants.O_WRONLY | constants.O_NONBLOCK);
   let spare: number;
   try {
     spare = open(fd);

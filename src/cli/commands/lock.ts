@@ -32,10 +32,9 @@ export default class Lock extends BaseCommand<typeof Lock> {
   static override flags = {
     ttl: integer({ summary: "session TTL in seconds", default: 10n, counts: "seconds" }),
     wait: duration({
-      summary: "maximum wait for the lock; 0 tries once",
+      summary: "maximum wait for the lock; 0 tries once; by default, there is no limit",
       counts: "seconds",
       days: true,
-      defaultHelp: async () => "no limit",
     }),
   };
 

@@ -19,9 +19,8 @@ export function trackProcesses(root: number, marker: string): () => number[] {
   // Even on Linux, /proc may be missing or belong to another PID namespace.
   if (!readProc("self", "stat").startsWith(`${process.pid} `)) return () => [root].filter((pid) => sendSignal(pid, 0));
   const leader = String(Math.abs(root));
-  const startOf = (pid: string): string | undefined => statOf(pid)[19];
   // The start time distinguishes a process from a later one with the same ID.
-  const known = new Map([[leader, startOf(leader)]]);
+  const known = new Map([[leader, statOf(leader)[19]]]);
   return () => {
     const all = readdirSync("/proc").flatMap((pid) => (/^\d+$/.test(pid) ? [{ pid, stat: statOf(pid) }] : []));
     const live = all.filter(({ stat }) => stat.length > 1 && stat[0] !== "Z");

@@ -54,8 +54,8 @@ export async function runWhileHeld(
   // Node can create a process group only with a new session, in which the command could not use the terminal.
   const sharesTerminal = hasControllingTerminal();
   const detached = !sharesTerminal && process.platform !== "win32";
-  let forward = (_: NodeJS.Signals): void => {};
-  const listener = (name: NodeJS.Signals): void => forward(name);
+  let forward: ((name: NodeJS.Signals) => void) | undefined;
+  const listener = (name: NodeJS.Signals): void => forward?.(name);
   const names = ["SIGINT", "SIGTERM", "SIGQUIT", "SIGUSR1", "SIGUSR2", ...(hasTerminal ? ["SIGHUP"] : [])];
   // The listeners and the watchdog come first, so that the command never runs without them.
   for (const name of names) signalSource().on(name, listener);
@@ -106,12 +106,12 @@ async function supervise(held: Held, running: Running): Promise<CommandOutcome> 
   let [expiryMs, killMs, kills] = [0, Number.POSITIVE_INFINITY, 0];
   let outcome: CommandOutcome | undefined;
   let loss: string | undefined;
-  let wake = (): void => {};
+  let wake: (() => void) | undefined;
   void ended.then((result) => {
     outcome = result;
-    wake();
+    wake?.();
   });
-  onAbort(held.signal, () => wake());
+  onAbort(held.signal, () => wake?.());
   for (;;) {
     const nowMs = performance.now();
     const { remainingMs } = held.lease;

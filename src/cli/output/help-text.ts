@@ -83,8 +83,8 @@ export function flagLines(flags: FlagTable, columns = Number.POSITIVE_INFINITY):
 /** Returns ` (default …)`, or an empty string if the default means "not set". */
 function defaultText(flag: Flag): string {
   const value = defaultValue(flag) ?? "";
-  if (valueType(flag) === "duration") return ` (default ${durationText(value as bigint)})`;
   if (value === false || value === 0n || String(value) === "") return "";
+  if (valueType(flag) === "duration") return ` (default ${durationText(value as bigint)})`;
   return ` (default ${typeof value === "string" ? `"${value}"` : String(value)})`;
 }
 

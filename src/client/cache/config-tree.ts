@@ -62,13 +62,14 @@ function parseValue(stored: Uint8Array): Node {
   return { ...node, readings: [...node.readings, ...(node.text === undefined ? [text] : []), bytes] };
 }
 
+/** Gives a string the prefix "s", and turns a number into a string with the prefix "n", so that its digits are kept. */
+const tag = (token: string): string => (token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`);
+
 /** Returns undefined unless the text is a JSON array or object. */
 function parseJson(text: string): Node | undefined {
   if (!/^\s*[[{]/.test(text)) return undefined;
   try {
     JSON.parse(text);
-    // Each string gets the prefix "s", and each number becomes a string with the prefix "n", so that its digits are kept.
-    const tag = (token: string): string => (token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`);
     return fromJson(JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi, tag)));
   } catch {
     return undefined;

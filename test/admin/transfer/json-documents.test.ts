@@ -1,6 +1,5 @@
 /** Tests how `import` reads keys from the JSON of etcdctl, the gateway and Consul. */
-import { Readable } from "node:stream";
-import { describe, expect, it, vi } from "vitest";
+import { describe, expect, it } from "vitest";
 import { readExport } from "../../../src/admin/transfer/import-reader.js";
 import { fc } from "../../support/fast-check.js";
 

@@ -436,7 +436,8 @@ describe("without a terminal", () => {
   it.each(
     commands.filter(({ path }) => !variadic.includes(path.join(" "))).map((one) => [one.path.join(" "), one] as const),
   )("%s refuses a surplus argument before it connects", async (_, { path, load }) => {
-    const { args = {}, flags = {} } = await load();
+    // A command without arguments or flags lacks the property, although oclif's type has it.
+    const { args = {}, flags = {} } = (await load()) as Partial<Awaited<ReturnType<typeof load>>>;
     const required = Object.keys(flags).flatMap((name) => (flags[name]?.required === true ? `--${name}=3.7` : []));
     const words = [...Object.keys(args).map((name) => (name === "permission type" ? "read" : "1")), "surplus"];
     const endpoint = path[0] === "utl" ? [] : ["--endpoints=127.0.0.1:1"];

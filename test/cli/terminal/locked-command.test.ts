@@ -63,6 +63,8 @@ async function familyOf({ stdout }: Started): Promise<string[]> {
   return stdout().trim().split("\n");
 }
 
+const typed = (script: string, typings: readonly Typing[]) => onTerminal(["bash", "-c", script], { typings });
+
 describe.runIf(process.platform === "linux").each(targets)("on $runtime with $name", ({ program, ctl }) => {
   // A resident member cannot be frozen.
   const server = program.name === "litecd" ? cheapest("litecd") : program;
@@ -88,7 +90,7 @@ describe.runIf(process.platform === "linux").each(targets)("on $runtime with $na
   const locked = (script: string, flags: readonly string[] = [], endpoint = member.endpoint): Started =>
     run(["lock", name, ...flags, "--", "sh", "-c", script], endpoint);
   const inScript = (): string => `${inShell(ctl)} --endpoints ${member.endpoint} lock ${name}`;
-  const bash = (script: string): Started => start({ command: "bash", args: ["-c"] }, [script]);
+  const bash = (script: string): Started => start({ ...ctl, command: "bash", args: ["-c"] }, [script]);
   const queueLength = (): Promise<number> => client.count({ prefix: `${name}/` });
   const deleteKey = (): Promise<unknown> => client.delete({ prefix: `${name}/` });
   const revoke = async (): Promise<void> =>
@@ -291,8 +293,6 @@ describe.runIf(process.platform === "linux").each(targets)("on $runtime with $na
   });
 
   describe.runIf(program.name === "litecd")("on a terminal", () => {
-    const typed = (script: string, typings: readonly Typing[]) => onTerminal(["bash", "-c", script], { typings });
-
     it.each([
       ["", []],
       ["--user root", [["Password: ", "secret\r"]]],

@@ -64,5 +64,6 @@ it("refuses a number that would become Infinity", () => {
 
 it("refuses bytes and strings that are not text", () => {
   expect(() => utf8.decode(Uint8Array.of(0xe9))).toThrow("as(bytes)");
-  for (const convert of [utf8.encode, keyBytes]) expect(() => convert("😀".slice(0, 1))).toThrow("surrogate");
+  for (const convert of [(text: string) => utf8.encode(text), keyBytes])
+    expect(() => convert("😀".slice(0, 1))).toThrow("surrogate");
 });

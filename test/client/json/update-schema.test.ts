@@ -16,6 +16,8 @@ afterAll(async () => {
   await member.dispose();
 });
 
+const promote = ({ all: [first, ...all] }: { all: object[] }) => ({ all, lead: { ...first, role: "y" } });
+const renumber = (all: object[]) => all.toReversed().map((one, id) => ({ ...one, id }));
 const text = async (key = "key") => (await client.get(key))?.value;
 
 /** Returns the stored value after the update, or the message of a refusal that wrote nothing. */
@@ -186,9 +188,7 @@ describe("the hidden fields of an object", () => {
   });
 
   it("follow a spread wherever it goes, also with another id", async () => {
-    const promote = ({ all: [first, ...all] }: { all: object[] }) => ({ all, lead: { ...first, role: "y" } });
     expect(await updated(team, { all: [ada, bob] }, promote)).toEqual(promote({ all: [ada, bob] }));
-    const renumber = (all: object[]) => all.toReversed().map((one, id) => ({ ...one, id }));
     expect(await updated(users, numbered, renumber)).toEqual(renumber(numbered));
   });
 
