@@ -303,20 +303,20 @@ export class UnsupportedError extends EtcdError {
 }
 
 /**
- * The server cannot map a time to a revision. Either the history at that time has been compacted, or the time is before the first recorded
- * timestamp.
+ * The server cannot map a time to a revision. The history at that time has been compacted or may be incomplete, or the time is before the
+ * first recorded timestamp.
  */
 export class TimeUnknownError extends EtcdError {
   override readonly name = "TimeUnknownError";
   /** The earliest available timestamp, if any. */
   readonly earliest?: Date;
 
-  constructor(requested: Date, earliest: Date | undefined) {
+  constructor(requested: Date, earliest: Date | undefined, reason?: string) {
     const known =
       earliest === undefined
         ? "no revision has a timestamp"
         : `the earliest available timestamp is ${earliest.toISOString()}`;
-    const text = `cannot determine the revision at ${requested.toISOString()}: ${known}`;
+    const text = `cannot determine the revision at ${requested.toISOString()}: ${reason ?? known}`;
     super(text, { code: "TimeUnknown", grpcStatus: Code.OK, outcome: "not-applied" });
     if (earliest !== undefined) this.earliest = earliest;
   }

@@ -98,12 +98,15 @@ function readText(text: string): readonly unknown[] {
   if (text === "") return [text, undefined, null];
   const typed = readTyped(text);
   const isPlain = typeof typed !== "bigint" && !Number.isNaN(typed) && String(typed) === text;
-  return typed === undefined ? [text] : isPlain ? [typed, text] : [text, typed];
+  const asBigint = Number.isSafeInteger(typed) ? [BigInt(typed as number)] : [];
+  return typed === undefined ? [text] : [...(isPlain ? [typed, text] : [text, typed]), ...asBigint];
 }
 
 function readTyped(text: string): unknown {
   if (/^(?:true|false|yes|no|on|off)$/i.test(text)) return /^(?:true|yes|on)$/i.test(text);
-  if (/^\d{4}-\d\d-\d\d(?:[T ][\d:.]+(?:Z|[-+]\d\d:\d\d))?$/i.test(text)) return new Date(text);
+  if (/^\d{4}-\d\d-\d\d(?:[T ][\d:.]+(?:Z|[-+]\d\d:\d\d))?$/i.test(text))
+    // `Date` would turn 30 February into a day of March.
+    return new Date(text.slice(0, 10)).getUTCDate() === Number(text.slice(8, 10)) ? new Date(text) : undefined;
   const sign = text.startsWith("-") ? -1 : 1;
   const digits = text.replace(/^[-+]/, "").replace(/(?<=[\da-f])_(?=[\da-f])/gi, "");
   if (/^\.?(?:inf|nan)$/i.test(digits)) return /inf/i.test(digits) ? sign * Infinity : Number.NaN;

@@ -53,8 +53,9 @@ export function buildValue<T>(
 }
 
 function advance(node: Node, refusal: string): boolean {
-  // Few schemas want bytes or null, so those refusals would only distract.
-  const isTelling = node.at === 0 || !(isBytes(read(node)) || read(node) === null);
+  // Few schemas want bytes, null or a small bigint, so those refusals would only distract.
+  const isTelling =
+    node.at === 0 || !(isBytes(read(node)) || read(node) === null || (node.at > 1 && typeof read(node) === "bigint"));
   if (isTelling && !node.refusals.includes(refusal)) node.refusals.push(refusal);
   return node.at + 1 < node.readings.length && ++node.at > 0;
 }

@@ -108,12 +108,18 @@ export class JsonRewrite {
       .filter(({ read }) => read.validate === validate || (read.key === key && validate !== undefined));
     if (known.length > 1 && known.some(({ hides }) => hides))
       throw refusal(path, "it is a spread of several objects, which have fields that the schema omits");
-    const hasId = idOf(given) !== undefined && idOf(given) === idOf(old) && proof !== "none";
+    const hasId = idOf(given) !== undefined && idOf(given) === idOf(old) && proof !== "none" && this.hasStoredId(old);
     const isEqual = given.content === old?.content && proof === "id or content";
     const original = known[0] ?? (hasId || isEqual ? this.reads.originalOf(old) : undefined);
     if (original?.read.key === key && original.read.isOutdated && original.read.hiding.length > 0)
       throw new TypeError("cannot write the value: another codec has written the key since it was read; read it again");
     return original;
+  }
+
+  /** An `id` that the schema has supplied, as a default does, proves nothing. */
+  private hasStoredId(object: Tree | undefined): boolean {
+    const { stored, old } = this.reads.originalOf(object?.parts.get("id")) ?? {};
+    return stored !== undefined && old !== undefined && (isSpellingOf(stored, old) || stored.text === old.value);
   }
 
   /** Throws if `text` does not read back as `whole`. Returns the unchanged fields without a stored form that read differently. */

@@ -31,10 +31,10 @@ export function stringifyJson(root: unknown): string {
     const problem = describeLoss(this[key], value, Array.isArray(this));
     if (problem !== undefined) throw unsupported(problem, key);
     const isLarge = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
-    if (typeof value !== "bigint" && !isLarge) return value;
+    if (typeof value !== "bigint" && !isLarge && !Object.is(value, -0)) return value;
     prefix ??= nodeCrypto().randomUUID();
     // With an exponent, a large number is read back as a number.
-    return prefix + (isLarge ? value.toExponential() : value);
+    return prefix + (isLarge ? value.toExponential() : Object.is(value, -0) ? "-0" : value);
   });
   if (text === undefined) throw unsupported("undefined", "");
   return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}([^"]+)"`, "g"), "$1");
@@ -42,6 +42,7 @@ export function stringifyJson(root: unknown): string {
 
 /** `value` is the result of the original's `toJSON`, if it has one. */
 function describeLoss(original: unknown, value: unknown, isItem: boolean): string | undefined {
+  if (Buffer.isBuffer(original)) return "a Buffer";
   if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}`;
   if (typeof value === "number") return Number.isFinite(value) ? undefined : String(value);
   if (value === undefined) return isItem ? "undefined" : undefined;

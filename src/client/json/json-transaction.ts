@@ -107,7 +107,7 @@ export class JsonTransaction {
         throw refusal(
           path,
           `it has ${hidden}, and a new object may be either an edit of it or a replacement`,
-          "to edit it, change it in place or copy it with a spread; to replace it, remove it in a write of its own, or ",
+          "to edit it, change it in place or copy it with a spread, which needs a schema that does not freeze it; to replace it, remove it in a write of its own, or ",
         );
     }
   }

@@ -1,7 +1,6 @@
 /** Looks up revision timestamps and authors, which litecd records and etcd does not. */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { findRevision } from "../../base/revisions/revision-at.js";
-import { silent } from "../../base/warnings.js";
 import type { CallOptions } from "../calls/options.js";
 import { timesMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
@@ -24,17 +23,10 @@ export async function revisionAt(calls: Calls, time: Date, options: CallOptions)
     (each) => each.toISOString(),
   );
   if (revision === 0n) throw new TimeUnknownError(time, earliest);
-  const { log } = calls.context.settings;
-  for (const message of [missing, unordered]) if (message !== undefined) log({ level: "warn", message });
-  // With missing timestamps, the result may be off by hours. If the application has no logger, emit a process warning once per client.
-  if (missing !== undefined && log === silent && !warnedClients.has(calls)) {
-    warnedClients.add(calls);
-    process.emitWarning(missing, { code: "LITECD_HISTORY_INCOMPLETE" });
-  }
+  if (missing !== undefined) throw new TimeUnknownError(time, earliest, missing);
+  if (unordered !== undefined) calls.context.settings.log({ level: "warn", message: unordered });
   return revision;
 }
-
-const warnedClients = new WeakSet<Calls>();
 
 /** Replaces a read's `at` option with the `revision` for that time. */
 export async function resolveAtOption<Options extends ReadOptions>(calls: Calls, options: Options): Promise<Options> {

@@ -1,7 +1,6 @@
 /** Warnings when a revision is looked up by time. */
-import { expect, it, vi } from "vitest";
+import { expect, it } from "vitest";
 import { findRevision } from "../../../src/base/revisions/revision-at.js";
-import { silent } from "../../../src/base/warnings.js";
 import type { Calls } from "../../../src/client/calls/send-rpc.js";
 import { revisionAt } from "../../../src/client/kv/revision-times.js";
 
@@ -24,11 +23,10 @@ it("reports where the history of a restored backup ends", async () => {
   });
 });
 
-it("emits one process warning about missing history if the client has no logger", async () => {
-  using emitWarning = vi.spyOn(process, "emitWarning").mockReturnValue();
-  const calls = { unary: restoredServer, context: { settings: { log: silent } } } as unknown as Calls;
-  for (let count = 0; count < 2; count++) expect(await revisionAt(calls, past.time, {})).toBe(7n);
-  expect(emitWarning.mock.calls).toEqual([
-    [expect.stringContaining("restored from a backup"), { code: "LITECD_HISTORY_INCOMPLETE" }],
-  ]);
+it("rejects in the SDK if changes may be missing", async () => {
+  const calls = { unary: restoredServer } as unknown as Calls;
+  await expect(revisionAt(calls, past.time, {})).rejects.toMatchObject({
+    code: "TimeUnknown",
+    message: expect.stringContaining("revision 7 is the last one known") as string,
+  });
 });

@@ -30,7 +30,7 @@ const scalars = fc.constantFrom(
     "-7": -7,
     "1.10": 1.1,
   }),
-  ...kind(z.bigint(), v.bigint(), { "12345678901234567890": 12_345_678_901_234_567_890n }),
+  ...kind(z.bigint(), v.bigint(), { "12345678901234567890": 12_345_678_901_234_567_890n, "5": 5n }),
   ...kind(z.date(), v.date(), { "2020-01-02": new Date("2020-01-02") }),
   ...kind(z.string(), v.string(), Object.fromEntries(texts.map((text) => [text, text]))),
   ...kind(z.string(), v.string(), { '""': "", '"null"': "null", '"[1]"': "[1]", '"{}"': "{}" }),
@@ -77,4 +77,8 @@ it.each(["zod", "valibot"] as const)("is the inverse of apply, with %s", async (
     expect(buildValue(pairs, part[library] as StandardSchema<unknown>), part.yaml).toEqual({ value: part.value });
   });
   await fc.assert(property, { numRuns: 300 });
+});
+
+it("does not read an impossible date as a later one", () => {
+  expect(buildValue([["x", Buffer.from("2026-02-30")]], z.object({ x: z.date() }))).toHaveProperty("problem");
 });

@@ -20,11 +20,8 @@ it.each([
 it("round-trips any mix of JSON values and large integers", () => {
   const large = fc.bigInt({ min: 2n ** 53n, max: 2n ** 80n });
   const values = fc.array(fc.oneof(fc.jsonValue(), large, fc.double({ noNaN: true, noDefaultInfinity: true })));
-  const hasNegativeZero = (value: unknown): boolean =>
-    Object.is(value, -0) || (typeof value === "object" && Object.values(value ?? {}).some(hasNegativeZero));
   fc.assert(
     fc.property(values, (value) => {
-      fc.pre(!hasNegativeZero(value));
       expect(decode(encode(value))).toEqual(value);
     }),
   );
@@ -41,6 +38,7 @@ it.each([
   [new Set(["admin"]), "an instance of Set"],
   [new Map([[1, 2]]), "an instance of Map"],
   [Uint8Array.of(1), "an instance of Uint8Array"],
+  [Buffer.from("a"), "a Buffer"],
   [new Error("x"), "an instance of Error"],
   [/x/, "an instance of RegExp"],
   [new Secret(), "an instance of Secret"],

@@ -192,6 +192,11 @@ describe("the hidden fields of an object", () => {
     expect(await updated(users, numbered, renumber)).toEqual(renumber(numbered));
   });
 
+  it("do not follow an id that the schema has supplied", async () => {
+    const schema = z.array(z.object({ id: z.string().default(""), name: z.string() }));
+    expect(await updated(schema, [{ name: "a", admin: true }], () => [{ id: "", name: "b" }])).toMatch(unclear);
+  });
+
   it("follow a unique id in the same place", async () => {
     expect(await updated(users, numbered, (all) => structuredClone(all).toReversed())).toEqual(numbered.toReversed());
     expect(await updated(user, numbered[0], () => ({ id: 0, name: "z" }))).toEqual({ id: 0, name: "z", token: "ada" });
