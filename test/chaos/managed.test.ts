@@ -9,9 +9,9 @@ import { hasNamespaces, type Machine, type MachineProcess, Network } from "../su
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 const guide = readFileSync(new URL("../../docs/guides/operations.md", import.meta.url), "utf8");
-const [init = "", joinSecond = "", joinThird = "", addContext = ""] = (/```sh\n(.*?)```/s.exec(guide)?.[1] ?? "").split(
-  "\n",
-);
+const [init = "", joinSecond = "", joinThird = "", addContext = "", selectContext = ""] = (
+  /```sh\n(.*?)```/s.exec(guide)?.[1] ?? ""
+).split("\n");
 const addresses = [1, 2, 3, 4, 5].map((at) => `10.0.0.${at}`);
 /**
  * A process that is descheduled for half of this time can fail a TLS handshake. While the members have such certificates, the tests
@@ -23,6 +23,7 @@ const shortValidityMs = 6000;
 class Host {
   readonly machine: Machine;
   readonly home: string;
+  readonly variables: Record<string, string> = {};
   server: MachineProcess | undefined;
 
   constructor(machine: Machine, home: string) {
@@ -46,7 +47,10 @@ class Host {
     // Two members are enough to test Node's TLS on both sides of a peer connection.
     const server = addresses.slice(0, 2).includes(this.machine.address) ? litecd : cheapest("litecd");
     const { command, args } = name === "litecd" ? server : name === "litectl" ? cheapest("litectl") : etcdctl;
-    return this.machine.spawn([command, ...args, ...words], { cwd: this.home, env: { HOME: this.home } });
+    return this.machine.spawn([command, ...args, ...words], {
+      cwd: this.home,
+      env: { HOME: this.home, ...this.variables },
+    });
   }
 
   async run(line: string): Promise<string> {
@@ -121,6 +125,8 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     await Promise.all([host(1).serve(joinSecond), host(2).serve(joinThird)]);
     copyFileSync(join(host(0).dataDir, "admin.json"), join(operator.home, "admin.json"));
     await operator.run(addContext);
+    const [, variable = "", value = ""] = /^export (\w+)=(\S+)/.exec(selectContext) ?? [];
+    operator.variables[variable] = value;
     expect(Object.keys(await voters()).toSorted()).toEqual(addresses.slice(0, 3));
     const script = fileURLToPath(new URL("managed-writer.mjs", import.meta.url));
     const endpoints = addresses.slice(0, 3).map((address) => `https://${address}:2379`);

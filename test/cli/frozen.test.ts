@@ -61,7 +61,7 @@ function resultKinds(file: string): ResultKind[] {
   const source = readFileSync(file, "utf8");
   const [, base] = /^import \w+(?:, \{[^}]*\})? from "(\.\.\/[^"]+)\.js";/m.exec(source) ?? [];
   if (base !== undefined) return resultKinds(`${join(dirname(file), base)}.ts`);
-  const named = [...source.matchAll(/\bkind: "(\w+)"|\b(?:connect|printer|sessionConfig)\("(\w+)"\)/g)];
+  const named = [...source.matchAll(/\bkind: "(\w+)"|\b(?:connect|printer|sessionConfig)\((?:[^"()]*\? )?"(\w+)"/g)];
   const kinds = named.map(([, printed, announced]) => (printed ?? announced) as ResultKind);
   return [...new Set(kinds)].filter((kind) => Object.hasOwn(samples, kind));
 }

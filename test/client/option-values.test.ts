@@ -18,5 +18,6 @@ it("rejects an unknown choice, and sorts by key by default", async () => {
 });
 
 it("rejects a number as a retry policy", () => {
-  expect(() => createClient({ endpoints: "127.0.0.1:1", retry: 3 as never })).toThrow("maxAttempts");
+  const retry = 3 as never;
+  expect(() => createClient({ endpoints: "127.0.0.1:1", retry })).toThrow("maxAttempts");
 });

@@ -50,9 +50,9 @@ describe("history --prefix behind etcd's proxy", () => {
         "revision 2: created p/a\n  +1\nrevision 3: created p/b\n  +1\n",
         "revision 5: deleted p/b\n  -1\n",
       ];
-      expect(await setup.history("p/")).toEqual({ exitCode: 0, stdout: first + last, stderr: "" });
+      expect(await setup.history("p/", "--values")).toEqual({ exitCode: 0, stdout: first + last, stderr: "" });
       await setup.client.raw.kv.compact({ revision: 4n, physical: true });
-      expect(await setup.history("p/")).toMatchObject({
+      expect(await setup.history("p/", "--values")).toMatchObject({
         exitCode: 0,
         stdout: expect.stringMatching(`^compacted at revision 4: .*\n${first.replaceAll("+", "\\+")}${last}$`),
       });
@@ -95,7 +95,10 @@ describe("history --prefix behind etcd's proxy", () => {
   it("names the proxy if its namespace hides the last revision", async () => {
     await using setup = await start(["--namespace=team/"]);
     await setup.client.put("team/p/a", "1");
-    expect(await setup.history("p/")).toMatchObject({ exitCode: 0, stdout: "revision 2: created p/a\n  +1\n" });
+    expect(await setup.history("p/", "--values")).toMatchObject({
+      exitCode: 0,
+      stdout: "revision 2: created p/a\n  +1\n",
+    });
     await setup.client.put("q", "1");
     expect(await setup.history("p/")).toMatchObject({
       exitCode: 1,

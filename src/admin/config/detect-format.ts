@@ -15,8 +15,8 @@ const namePatterns: readonly (readonly [RegExp, TextFormat])[] = [
   [/\.jsonc?$/i, "json"],
   [/\.toml$/i, "toml"],
   [/\.[ct]sv$/i, "csv"],
-  [/\.env$|(?:^|[/\\])\.env\.[^/\\]+$/i, "env"],
-  [/\.properties$/i, "properties"],
+  [/\.env(?:\.[^/\\]+)?$/i, "env"],
+  [/\.properties(?:\.[^/\\]+)?$/i, "properties"],
 ];
 
 export function formatByName(path: string): TextFormat | undefined {

@@ -44,8 +44,9 @@ export async function readConfig(
   const { entries = [], emptyMaps = [] } = parts.length > 1 ? mergeFiles(files, sources, options) : (parts[0] ?? {});
   if (given.checksTraefik) {
     const { findProblem } = await import("./traefik-settings.js");
+    const spellings = new Map<string, string>();
     const problems = entries.flatMap(
-      ({ name, value }) => findProblem(options.prefix, name, Buffer.from(value).toString()) ?? [],
+      ({ name, value }) => findProblem(options.prefix, name, Buffer.from(value).toString(), spellings) ?? [],
     );
     throwProblems([...new Set(problems)].slice(0, limits.problems));
   }

@@ -13,6 +13,8 @@ export interface ReadOptions extends Layout {
   readonly isRelative?: boolean | undefined;
   /** Whether to accept an export that does not match its hash or counts. */
   readonly skipsHash?: boolean | undefined;
+  /** Whether the keys that the input lacks will be deleted. */
+  readonly prunes?: boolean | undefined;
 }
 
 /** The options as the user typed them. An empty text is the default. */

@@ -114,8 +114,13 @@ const valueTypes: Readonly<Record<string, readonly [RegExp, string]>> = {
   duration: [/^[-+]?(?:\d+|(?:(?:\d+\.?\d*|\.\d+)(?:[nuµμm]?s|m|h))+)$/, "a duration such as 10s"],
 };
 
-/** Returns why Traefik would ignore or reject a key, or undefined if it reads the key. */
-export function findProblem(prefix: KeyText, name: KeyText, value: string): string | undefined {
+/** Returns why Traefik would ignore or reject a key, or undefined if it reads the key. `spellings` collects the paths of all keys. */
+export function findProblem(
+  prefix: KeyText,
+  name: KeyText,
+  value: string,
+  spellings: Map<string, string>,
+): string | undefined {
   const key = prefix + name;
   // Traefik's root key is the prefix, unless the prefix reaches into a section. Without a prefix, it is the first segment.
   const [rootKey = ""] =
@@ -134,9 +139,15 @@ export function findProblem(prefix: KeyText, name: KeyText, value: string): stri
         setting === root
           ? "expected http, tcp, udp or tls below a --prefix such as traefik/"
           : "correct it, or use --layout traefik-unchecked for a newer Traefik";
+      if (members.has("*") && /^\d+$/.test(segment))
+        return `Traefik reads the name ${quoteName(path + segment)} as a list index: rename it, or use the file provider`;
       return `Traefik 3.7 has no setting ${quoteName(path + segment)}: ${advice}`;
     }
     [setting, path] = [next, `${path}${segment}/`];
+    const other = spellings.get(path.toLowerCase()) ?? path;
+    spellings.set(path.toLowerCase(), other);
+    if (other !== path)
+      return `Traefik ignores the case, and would merge ${quoteName(other)} and ${quoteName(path)}: rename one`;
   }
   const { members, mayBeEmpty, type } = setting;
   const [pattern, description] = valueTypes[type] ?? [];

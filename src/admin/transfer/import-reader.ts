@@ -39,6 +39,8 @@ export interface Findings {
   readonly isInOrder: boolean;
   /** Set if the input is the output of `consul kv export`. */
   readonly isConsul?: true;
+  /** Set if the input is an export of one prefix. */
+  readonly prefix?: Uint8Array;
 }
 
 /** A record with its 1-based line number. */
@@ -166,6 +168,7 @@ class ExportReader {
   private hasExtraRecords = false;
   private isEmpty = true;
   private isConsul = false;
+  private scope: Pick<Findings, "prefix"> = {};
   private isInOrder = true;
   private lastKey: Uint8Array = new Uint8Array();
 
@@ -229,6 +232,7 @@ class ExportReader {
     if (record.kind === "header") {
       if (this.isExport) throw lineError(this.line, "starts a second export: were two files concatenated?");
       this.isExport = true;
+      if (record.prefix.length > 0) this.scope = { prefix: record.prefix };
     }
     if (!this.isExport || this.end !== undefined) this.hasExtraRecords = true;
     else if (this.hashMode === "check") this.hash.update(formatRecord(record));
@@ -254,7 +258,12 @@ class ExportReader {
         'every value looks like base64. To decode the values, rename "value" to "value_base64", and "key" to "key_base64" if the keys ' +
           "are encoded too. To store them as they are, convert the input with: jq -c '.value_base64 = (.value | @base64) | del(.value)'",
       );
-    return { keys: this.found.keys, isInOrder: this.isInOrder, ...(this.isConsul ? { isConsul: true } : {}) };
+    return {
+      keys: this.found.keys,
+      isInOrder: this.isInOrder,
+      ...this.scope,
+      ...(this.isConsul ? { isConsul: true } : {}),
+    };
   }
 
   /**

@@ -3,13 +3,10 @@ import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { isatty } from "node:tty";
 import { isSystemError } from "../go/system-errors.js";
 
-/** Whether a standard stream was a terminal at startup. Under `nohup`, none is. */
-export const hasTerminal: boolean = [0, 1, 2].some((fd) => isatty(fd));
-
 /** Call it before `process.stdout` or `process.stderr` is first used. */
 export function prepareStandardStreams(): void {
   // Node discards the disposition that `nohup` has set.
-  if (!hasTerminal) process.on("SIGHUP", () => undefined);
+  if (![0, 1, 2].some((fd) => isatty(fd))) process.on("SIGHUP", () => undefined);
   if (process.platform === "linux") for (const fd of [1, 2]) reopenPipe(fd);
 }
 

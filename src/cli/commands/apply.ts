@@ -60,7 +60,7 @@ export default class Apply extends BaseCommand<typeof Apply> {
       throw badArguments("'apply' takes each file or folder after its own -f");
     if (files.indexOf("-") !== files.lastIndexOf("-")) throw badArguments("stdin can be read only once");
     if (files.includes("-") && process.stdin.isTTY) throw badArguments("'apply -f -' needs a file on stdin");
-    const reading = parseReadOptions(values);
+    const reading = { ...parseReadOptions(values), prunes: values.prune };
     const format = parseFormatFlag(values.format, inputFormats);
     const prefix = byteTextToBytes(values.prefix);
     checkPrefixEnd(prefix);

@@ -12,6 +12,7 @@ import { badArguments } from "../failure.js";
 import { destContextFlag, openDestination, openDestinationForWrite } from "../transfer/destination.js";
 
 export const relocationFlags = {
+  "allow-empty": Flags.boolean({ summary: "with --prefix: succeed even if no key has or had the prefix" }),
   "dry-run": Flags.boolean({ summary: "report what would change without writing" }),
   "no-leases": Flags.boolean({ summary: "drop the keys' leases, so that they never expire" }),
   overwrite: Flags.boolean({ summary: "replace destination keys that differ" }),
@@ -57,7 +58,7 @@ export function parseRelocation(
   args: readonly string[],
   flags: FlagValues<typeof relocationFlags>,
   operation: Relocation["kind"] | "elsewhere",
-): Relocation {
+): Relocation & { readonly allowsEmpty: boolean } {
   const isOtherCluster = operation === "elsewhere";
   const kind = isOtherCluster ? "copy" : operation;
   const [from, typed = isOtherCluster ? from : undefined] = args;
@@ -77,6 +78,7 @@ export function parseRelocation(
     move: { prefix: byteTextToBytes(from), destPrefix: byteTextToBytes(to) },
     existing: flags.overwrite ? "overwrite" : "refuse",
     leases: flags["no-leases"] ? "drop" : "keep",
+    allowsEmpty: flags["allow-empty"],
     mode: flags["dry-run"] ? "dry-run" : "write",
   };
 }

@@ -1,6 +1,5 @@
 /** `doctor`: checks a cluster for common problems. */
 
-import { errorText } from "../../admin/error-text.js";
 import type { Diagnosis } from "../../admin/health/diagnosis.js";
 import { skippedCheckLines, summarize } from "../../admin/health/diagnosis-summary.js";
 import type { ReportData } from "../../admin/values/report-json.js";
@@ -61,6 +60,7 @@ and "members" is 0 if the number is unknown. If no check can run, "unseen" has t
       const diagnosis = await ProgressLine.during(progressText, () =>
         examineWithoutLogin(session, error, isLoginFailure),
       ).catch(async (failure: unknown) => {
+        const { errorText } = await import("../../admin/error-text.js");
         const unseen = [{ name: "all", why: errorText(failure) }];
         if (session.values["write-out"] === "json")
           await session.print(toReport({ findings: [], unseen, memberCount: 0, isOpen: true }));

@@ -1,8 +1,10 @@
 /** `export`: writes the keys at one revision as JSON Lines for `import`, or as configuration for `apply`. etcdctl has no such command. */
 
+import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { exportFormats, formatByName } from "../../admin/config/detect-format.js";
+import { detectFormat, type ExportFormat, exportFormats, formatByName } from "../../admin/config/detect-format.js";
 import { parseReadOptions } from "../../admin/config/read-options.js";
 import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/files/file-names.js";
@@ -77,11 +79,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
       throw badArguments(
         `${file} is not a file name; to export the keys below a prefix, use --prefix=${shellQuote(file)}`,
       );
-    const named = this.given.get("format") ? undefined : formatByName(file ?? "");
-    if (named !== undefined) {
-      const own = exportFormats.some((known) => known === named) ? `--format ${named} for configuration, or ` : "";
-      throw badArguments(`${file} is named like a configuration file: pass ${own}--format jsonl for a backup`);
-    }
+    if (file !== undefined && (format !== "jsonl" || !this.given.get("format"))) await checkTarget(file, format);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");
     const plan = { ...values, rev: await resolveRevision(session) };
@@ -102,6 +100,17 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
     const message = `Exported ${formatCount(keys, "key")} and ${formatCount(leases, "lease")} at revision ${revision} to ${path}`;
     await session.print({ kind: "summary", message, counts: { keys, leases, revision } });
   }
+}
+
+/** Throws Failure (exit code 128) if the file's name or present content suggests that another format was meant. */
+async function checkTarget(file: string, format: ExportFormat): Promise<void> {
+  const named = formatByName(file);
+  const own = exportFormats.some((known) => known === named) ? `--format ${named} for configuration, or ` : "";
+  if (named !== undefined && named !== format && format !== "dir")
+    throw badArguments(`${file} is named like a configuration file: pass ${own}--format jsonl for a backup`);
+  const old = format === "jsonl" && !file.endsWith(".jsonl") ? await stat(file).catch(() => undefined) : undefined;
+  if (old?.isFile() === true && old.size > 0 && (await detectFormat(file, createReadStream(file))) !== "jsonl")
+    throw badArguments(`${file} exists, and is not an export: choose another name, or pass --format to replace it`);
 }
 
 /** Writes the export to `sink`, and shows progress on a terminal. */

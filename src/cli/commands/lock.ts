@@ -38,9 +38,12 @@ export default class Lock extends BaseCommand<typeof Lock> {
     }),
   };
 
-  protected async execute({ args, flags: { ttl, wait } }: Call<typeof Lock>): Promise<void> {
+  protected async execute({ args, argsBeforeDashes, flags: { ttl, wait } }: Call<typeof Lock>): Promise<void> {
     const [name, ...command] = args;
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
+    if (argsBeforeDashes === 1 && (command[0] ?? "") === "") throw badArguments("the command after -- is empty");
+    if (argsBeforeDashes === undefined && command.length > 0 && this.given.has("wait"))
+      throw badArguments("--wait could be the command's own flag: put -- before the command");
     if (wait < 0n)
       throw badArguments("--wait must not be negative: use 0 to try once, or omit it to wait without a limit");
     // When `lock` runs a command, it prints nothing itself, so any output format is accepted.

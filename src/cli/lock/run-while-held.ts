@@ -4,12 +4,11 @@ import { resolve } from "node:path";
 import { isatty } from "node:tty";
 import { onAbort } from "../../base/async/abort.js";
 import { virtualProcess } from "../../base/command-process.js";
-import { hasTerminal } from "../../base/files/standard-streams.js";
 import { signalSource } from "../../base/signals.js";
 import type { Held } from "../../client/concurrency/types.js";
 import { ExitCode, Failure } from "../failure.js";
 import { type CommandOutcome, type CommandStdin, startCommand } from "../terminal/run-command.js";
-import { standardInput } from "../terminal/streams.js";
+import { hasTerminal, standardInput } from "../terminal/streams.js";
 import { sendSignal, startWatchdog, statOf, trackProcesses } from "./command-processes.js";
 
 /** Time until SIGKILL for processes that outlive an interrupted command, and for a command whose lock is already gone. */

@@ -12,6 +12,9 @@ import { killProcess } from "../../base/signals.js";
 import { utf8Chunks } from "../../base/text/text-encoding.js";
 import { escapeControls, escapeLineFeeds } from "./control-characters.js";
 
+/** Whether a standard stream is a terminal. If none is, as under `nohup`, litectl ignores SIGHUP. */
+export const hasTerminal: boolean = [0, 1, 2].some((fd) => isatty(fd));
+
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
 /**

@@ -11,13 +11,18 @@ import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 
 /** Copies or moves the keys and prints their count. On failure, reports the progress so far and rethrows the Failure or RPC error. */
-export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
+export async function relocate(
+  session: Session,
+  plan: Relocation & { readonly allowsEmpty?: boolean },
+  destination = session,
+): Promise<void> {
   const ends = { cluster: session, destination };
   if (plan.mode === "write" && (await needsPrecheck(ends, plan))) await run(ends, { ...plan, mode: "dry-run" });
   const { counts } = await run(ends, plan);
   const { written, replaced, unchanged } = counts;
   const [total, word] = [written + replaced + unchanged, plan.kind === "copy" ? "copied" : "moved"];
-  if (total === 0 && plan.range === "prefix") await checkKnown(session, plan.move);
+  if (total === 0 && plan.range === "prefix" && !plan.allowsEmpty)
+    await checkKnown(session, plan.move, "correct it, or pass --allow-empty");
   const remarks = [
     ...(replaced === 0 ? [] : [`replaced: ${replaced}`]),
     ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),

@@ -79,10 +79,12 @@ describe("--layout traefik", () => {
   });
 
   it.each([
+    ["http: {routers: {r: {rule: a}, R: {service: b}}}", "Traefik ignores the case"],
+    ["http: {middlewares: {m: {errors: {statusRewrites: {418: 404}}}}}", "as a list index"],
     ["entryPoints: {web: {address: ':80'}}", 'no setting "t/entryPoints": expected http'],
     ["http: {routers: {a: {rules: x}}}", 'no setting "t/http/routers/a/rules"'],
     ["http: {routers: {a/b: {rule: x}}}", 'no setting "t/http/routers/a/b"'],
-    ["http: {routers: {404: {rule: x}}}", 'no setting "t/http/routers/404"'],
+    ["http: {routers: {404: {rule: x}}}", '"t/http/routers/404" as a list index'],
     ["http: {routers: {a: {priority: high}}}", "needs an integer"],
     ["http: {middlewares: {a: {headers: {frameDeny: yes}}}}", "needs true or false"],
     ["http: {middlewares: {a: {retry: {initialInterval: 1d}}}}", "needs a duration"],
@@ -115,6 +117,11 @@ describe("--depth", () => {
 
 it("reads JSON in a file that is named like a properties file as JSON, as released versions do", async () => {
   expect(await detectFormat("a.properties", chunksOf('{\n  "a": 1\n}')())).toBe("json");
+});
+
+it("takes the format from a name that has another suffix", async () => {
+  expect(await detectFormat("app.properties.prod", chunksOf("pw: ab #cd")())).toBe("properties");
+  expect(await detectFormat("prod.env.local", chunksOf("A=1")())).toBe("env");
 });
 
 describe("--lists", () => {

@@ -347,6 +347,24 @@ onServers((server) => {
     expect(await server.run(...argv, "--prefix=emptied/")).toMatchObject({ exitCode: 0 });
   });
 
+  it("moves nothing with --allow-empty", async () => {
+    expect(await server.output("move", "--prefix", "never/", "there/", "--allow-empty")).toBe("Moved 0 keys\n");
+  });
+
+  it("neither overwrites another kind of file with an export, nor prunes beyond an export's prefix", async () => {
+    await fill({ "wide/db/host": "h", "wide/password": "p" });
+    const [conf, part] = [join(directory, "app.conf"), join(directory, "part")];
+    await writeFile(conf, "port 80\n");
+    for (const argv of [[conf], ["--format=yaml", `${part}.json`]])
+      expect((await server.run("export", "--prefix=wide/", ...argv)).exitCode).toBe(128);
+    for (let count = 0; count < 2; count++) await server.output("export", "--prefix=wide/db/", part);
+    const { stderr } = await server.run("apply", "-f", part, "--prefix=wide/", "--prune", "--yes");
+    expect([stderr, await server.client.count({ prefix: "wide/" })]).toEqual([
+      expect.stringContaining('covers only "wide/db/"'),
+      2,
+    ]);
+  });
+
   it.each([
     ["copy --prefix NAME/ there/", "begins with"],
     ["move --prefix NAME/ there/", "begins with"],

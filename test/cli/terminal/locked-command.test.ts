@@ -284,6 +284,11 @@ describe.runIf(process.platform === "linux").each(targets)("on $runtime with $na
       expect(await waiter.ended).toEqual({ code: 0, stdout: "ran\n", stderr: "" });
     });
 
+    it("is refused if it may belong to the command, and so is an empty command", async () => {
+      for (const words of [["echo", "up", "--wait", "5m"], ["--"], ["--", ""]])
+        expect(await run(["lock", name, ...words]).ended).toMatchObject({ code: 128, stdout: "" });
+    });
+
     it("does not report an unreachable server as a busy lock, and refuses a negative wait", async () => {
       await using proxy = await startTcpProxy(`http://${member.endpoint}`);
       proxy.admit("refuse");

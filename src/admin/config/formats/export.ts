@@ -3,6 +3,7 @@ import { type KeyText, keyText } from "../../../base/keys/keys.js";
 import { formatCount } from "../../../base/text/format-numbers.js";
 import { type Findings, readExport } from "../../transfer/import-reader.js";
 import { type ConfigEntry, ConfigError, type EntryList, quoteName } from "../entries.js";
+import type { ReadOptions } from "../read-options.js";
 
 /**
  * An export has complete keys, which must be below the prefix. Consul's keys are relative to the prefix if none is there already. Throws
@@ -10,7 +11,7 @@ import { type ConfigEntry, ConfigError, type EntryList, quoteName } from "../ent
  */
 export async function readExportedKeys(
   chunks: AsyncIterable<Uint8Array>,
-  { prefix, skipsHash }: { readonly prefix: KeyText; readonly skipsHash?: boolean | undefined },
+  { prefix, skipsHash, prunes }: ReadOptions & { readonly prefix: KeyText },
   list: EntryList,
 ): Promise<{ readonly entries: readonly ConfigEntry[]; readonly isRelative: boolean }> {
   let findings: Findings | undefined;
@@ -24,6 +25,12 @@ export async function readExportedKeys(
       else list.add({ name: keyText(record.key), value: record.value, origin: line });
     }
   }
+  const exported = keyText(findings?.prefix ?? new Uint8Array());
+  if (prunes === true && !prefix.startsWith(exported))
+    throw new ConfigError(
+      undefined,
+      `the export covers only ${quoteName(exported)}, so --prune would delete other keys: use that prefix`,
+    );
   const warn = (text: string): void => list.problems.warn(undefined, text);
   if (skipped.leased > 0)
     warn(`skipped ${formatCount(skipped.leased, "key")} with a lease, which only 'import' can restore`);

@@ -2,10 +2,10 @@
 import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { hasExited, listIfPermitted } from "../../../base/files/directories.js";
-import { hasTerminal } from "../../../base/files/standard-streams.js";
 import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { signalSource, terminationSignals } from "../../../base/signals.js";
 import { ExitCode, Failure } from "../../failure.js";
+import { hasTerminal } from "../../terminal/streams.js";
 
 const namePattern = /^litectl-agent-(\d{1,9})-\w{6}$/;
 /** A folder of this age is a leftover even if its process ID is in use again. */
