@@ -35,6 +35,6 @@ export interface KeyValue<V> {
   readonly modRevision: bigint;
   /** The number of writes to the key since it was created, starting at 1. */
   readonly version: number;
-  /** The ID of the lease that the key is attached to, if any. */
+  /** The ID of the lease that the key is attached to, if any. etcd 3.7 omits it from a read with `keysOnly`. */
   readonly lease?: bigint;
 }

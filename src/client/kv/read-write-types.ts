@@ -97,7 +97,7 @@ export interface ListOptions extends ReadOptions {
   readonly limit?: number | undefined;
   /** The sort order. Defaults to ascending by key. */
   readonly sort?: Sort | undefined;
-  /** Whether to omit the values, in which case the codec receives empty bytes. Defaults to false. */
+  /** Whether to omit the values, in which case the codec receives empty bytes. etcd 3.7 then also omits `lease`. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
   /** Returns only keys that were last modified within this revision range. */
   readonly modRevision?: Span | undefined;
@@ -112,7 +112,7 @@ export interface ListOptions extends ReadOptions {
 export interface ScanOptions extends ReadOptions {
   /** The maximum number of keys per page. Defaults to 512. Pages are smaller if values are large. */
   readonly pageSize?: number | undefined;
-  /** Whether to omit the values, in which case the codec receives empty bytes. Defaults to false. */
+  /** Whether to omit the values, in which case the codec receives empty bytes. etcd 3.7 then also omits `lease`. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
 }
 
@@ -137,7 +137,7 @@ export interface Scan<V> extends AsyncIterable<KeyValue<V>> {
 export interface EdgeOptions extends ReadOptions {
   /** Orders the range by key, create revision or mod revision. Defaults to "key". */
   readonly by?: "key" | "create" | "mod" | undefined;
-  /** Whether to omit the value, in which case the codec receives empty bytes. Defaults to false. */
+  /** Whether to omit the value, in which case the codec receives empty bytes. etcd 3.7 then also omits `lease`. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
 }
 

@@ -2,6 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { LagMeter } from "../../../src/cli/transfer/revisions/lag-meter.js";
 import { bytes, type EtcdClient, op } from "../../../src/client/index.js";
+import { startEtcd37Gate } from "../../support/network/etcd-3.7-gate.js";
 import { litectl } from "../captured.js";
 import { acceptsWrites, type End, ended, Moving, type Server } from "./moving.js";
 
@@ -63,6 +64,24 @@ describe("make-mirror --keep-revisions", () => {
     expect(stdout).toMatch(/^Cut over at revision \d+, after blocking writes for [\d.]+ s\. Only the destination/);
     expect(stderr).toContain("stop the old cluster: it still serves stale reads");
     expect([(await ended(mirror)).exit, mirror.stdout]).toEqual([0, expect.stringContaining("Handed over")]);
+  });
+
+  it("repeats the end of a large lease at a destination that omits leases as etcd 3.7 does", async () => {
+    let lease = 0n;
+    const fill = async ({ client }: End) => {
+      lease = await grant(client);
+      // Without the revocation, these deletions would not fit in one transaction.
+      for (let n = 0; n < 20; n++)
+        await client.txn({
+          then: [...puts(4, (at) => `${n}/${at}/leased`, lease), ...puts(4, (at) => `${n}/${at}/x`)],
+        });
+    };
+    await using moving = await Moving.start("litecd", "litecd", fill, { flags: ["--max-txn-ops=8"] });
+    using gate = await startEtcd37Gate(moving.destination.address.replace("http://", ""));
+    moving.destination.address = gate.endpoint;
+    await moving.source.client.leases.revoke(lease);
+    await moving.follow("--max-txn-ops=8");
+    await expect.poll(() => moving.destination.client.count({ all: true })).toBe(80);
   });
 
   it.each<Server>(["etcd", "litecd"])("reads a backlog of several thousand revisions from %s", async (from) => {

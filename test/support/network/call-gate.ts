@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
+import type { Duplex, Readable } from "node:stream";
 
 export interface CallGate extends Disposable {
   readonly endpoint: string;
@@ -9,7 +10,10 @@ export interface CallGate extends Disposable {
   onCall: (method: string) => unknown;
 }
 
-export async function startCallGate(target: string): Promise<CallGate> {
+/** Returns a stream through which the response bytes of a call pass, or undefined to leave them unchanged. */
+export type ResponseFilter = (method: string, request: Readable) => Duplex | undefined;
+
+export async function startCallGate(target: string, filter?: ResponseFilter): Promise<CallGate> {
   const server = createServer();
   const sessions: { destroy(): void }[] = [];
   server.on("session", (session) => {
@@ -19,9 +23,11 @@ export async function startCallGate(target: string): Promise<CallGate> {
     upstream.on("close", () => session.destroy());
     const forward = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
       stream.on("error", () => {});
-      const verdict = await gate.onCall(String(headers[":path"]).split("/").at(-1) ?? "");
+      const method = String(headers[":path"]).split("/").at(-1) ?? "";
+      const verdict = await gate.onCall(method);
       if (verdict === "drop" || stream.destroyed || upstream.closed || upstream.destroyed) return void stream.destroy();
       const call = upstream.request(headers).on("error", () => stream.destroy());
+      const through = filter?.(method, stream);
       let trailers: IncomingHttpHeaders = {};
       stream.on("close", () => call.close()).on("wantTrailers", () => stream.sendTrailers(trailers));
       call.on("trailers", (received) => (trailers = received));
@@ -30,7 +36,7 @@ export async function startCallGate(target: string): Promise<CallGate> {
         if (stream.destroyed) return;
         const endStream = "grpc-status" in response;
         stream.respond(response, { endStream, waitForTrailers: !endStream });
-        if (!endStream) call.pipe(stream);
+        if (!endStream) (through === undefined ? call : call.pipe(through)).pipe(stream);
       });
       stream.pipe(call);
     };

@@ -74,10 +74,8 @@ export async function revokedLease(
   changes: readonly Change[],
 ): Promise<bigint | undefined> {
   if (changes.some(({ value }) => value !== undefined)) return undefined;
-  const { kvs } = await destination.raw.kv.range(
-    { key: changes[0]?.key ?? firstKey, keysOnly: true },
-    destination.call(),
-  );
+  // Read the value too, because etcd 3.7 omits the lease from a keys-only read.
+  const { kvs } = await destination.raw.kv.range({ key: changes[0]?.key ?? firstKey }, destination.call());
   const ID = kvs[0]?.lease ?? 0n;
   if (ID === 0n) return undefined;
   const { keys } = await destination.raw.lease.leaseTimeToLive({ ID, keys: true }, destination.call());

@@ -3,7 +3,8 @@
  * refuse to list the leases. In these cases, a scan of the readable keys finds the part that the user may see.
  */
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
-import { isEtcdError, type LeaseInfo } from "../../../client/index.js";
+import { keyBytesAfter } from "../../../base/keys/keys.js";
+import { cmp, isEtcdError, type KeyValue, type LeaseInfo, type ScanPage } from "../../../client/index.js";
 import type { RequestContext } from "../request-context.js";
 
 export interface VisibleLease extends Omit<LeaseInfo, "keys"> {
@@ -72,8 +73,8 @@ export class LeaseReader {
     let scanned = 0;
     for (const interval of scope.readable) {
       const scan = client.as(borrowed).scan(intervalToKeyRange(interval), { ...options, keysOnly: true });
-      for await (const { kvs } of scan.pages()) {
-        for (const { keyBytes, lease } of kvs) {
+      for await (const page of scan.pages()) {
+        for (const { keyBytes, lease } of await this.withLeases(page)) {
           this.isScanPartial = ++scanned > scannedKeysMax;
           if (this.isScanPartial) return found;
           if (lease === undefined) continue;
@@ -83,5 +84,19 @@ export class LeaseReader {
       }
     }
     return found;
+  }
+
+  /**
+   * Returns the keys of a keys-only page with their leases, in any order. etcd 3.7 omits the leases, unless it sorts by value. A sort makes
+   * the server load the values, so a compare first checks whether the page lacks a lease. No value is transferred.
+   */
+  private async withLeases({ kvs, revision }: ScanPage<Uint8Array>): Promise<readonly KeyValue<Uint8Array>[]> {
+    const { client, options } = this.context;
+    const [first, last] = [kvs[0], kvs.at(-1)];
+    if (first === undefined || last === undefined || kvs.some(({ lease }) => lease !== undefined)) return kvs;
+    const range = { from: first.keyBytes, to: keyBytesAfter(last.keyBytes) };
+    const { consistency: _, ...call } = options;
+    if ((await client.txn({ if: [cmp.lease(range).equal(0n)], then: [] }, call)).succeeded) return kvs;
+    return (await client.as(borrowed).list(range, { ...options, revision, keysOnly: true, sort: { by: "value" } })).kvs;
   }
 }
