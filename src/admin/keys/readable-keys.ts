@@ -121,12 +121,15 @@ export async function readableBy(cluster: ConnectedCluster): Promise<readonly In
  */
 export async function writableBy(cluster: ConnectedCluster, options: CallOptions): Promise<readonly Interval[]> {
   if (effectiveUser(cluster) === "") return everything;
+  const { auth } = cluster.client.raw;
   try {
-    if (!(await cluster.client.raw.auth.authStatus({}, options)).enabled) return everything;
+    if (!(await auth.authStatus({}, options)).enabled) return everything;
   } catch (error) {
-    // Some servers allow AuthStatus only for root, and the oldest servers do not support it. In both cases, assume that authentication is
-    // enabled.
-    if (!isEtcdError(error, "PermissionDenied") && !isEtcdError(error, "Unsupported")) throw error;
+    // Some servers allow AuthStatus only for root, so a denial means that authentication is enabled.
+    if (isEtcdError(error, "PermissionDenied")) return await grantedTo(cluster, "write", options);
+    if (!isEtcdError(error, "Unsupported")) throw error;
+    // etcd 3.4 lacks AuthStatus. UserList succeeds only without authentication, or for root.
+    if ((await ignoreError(auth.userList({}, options), "PermissionDenied")) !== undefined) return everything;
   }
   return await grantedTo(cluster, "write", options);
 }

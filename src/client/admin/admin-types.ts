@@ -27,7 +27,7 @@ export interface Cluster {
   /** Lists all members. A "serializable" list comes from one member's local state and works without a quorum. */
   members(
     options?: CallOptions & {
-      /** The read consistency. Defaults to "linearizable". */
+      /** The read consistency. Defaults to "linearizable". etcd 3.4 always returns its local list. */
       readonly consistency?: ReadOptions["consistency"] | undefined;
     },
   ): Promise<MemberInfo[]>;

@@ -16,7 +16,10 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { SnapshotDirectory } from "../../../src/cli/snapshot/snapshot-retention.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
+import { etcdIn, Member } from "../../support/member.js";
+import { startCallGate } from "../../support/network/call-gate.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
+import { cacheDirectory } from "../../support/settings.js";
 import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/filled-member.js";
@@ -239,6 +242,20 @@ describe("snapshot agent --once", () => {
     await etcd.etcdctl(["put", "k", "v"]);
     const { exitCode, stdout } = await once(source.path("of-etcd"), ...at(etcd.endpoint));
     expect([exitCode, eventsIn(stdout)]).toMatchObject([0, [{ msg: "snapshot saved", revision: 2, keys: 1 }]]);
+  });
+
+  it("checks with a key read that etcd 3.4 is current, because its member list needs no quorum", async () => {
+    await using member = await Member.create(etcdIn(join(cacheDirectory, "etcd-3.4")));
+    await member.start();
+    using gate = await startCallGate(member.endpoint);
+    const save = (...flags: string[]) => once(source.path("of-etcd-3.4"), ...flags, ...at(gate.endpoint));
+    gate.onCall = (method) => (method === "Range" ? "drop" : undefined);
+    expect(await save(`--command-timeout=${waitedOutMs}ms`)).toMatchObject({
+      exitCode: 5,
+      stdout: expect.stringContaining("may lack the latest writes"),
+    });
+    gate.onCall = () => {};
+    expect(await save()).toMatchObject({ exitCode: 0 });
   });
 });
 

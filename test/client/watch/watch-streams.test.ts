@@ -243,6 +243,26 @@ describe("an expired token", () => {
     await expect(take(client.watch("b", { from: 4 }), 1)).rejects.toMatchObject({ code: "InvalidAuthToken" });
     expect(service.logins).toBe(2);
   });
+
+  it("is replaced if an old etcd reports it as a missing permission", async () => {
+    const { service, client } = createFixture({ auth });
+    service.onCreate = (stream, { watchId }, index) => {
+      if (stream.token === "token-1") stream.send({ watchId, created: true, canceled: true, cancelReason: denied });
+      else stream.confirm(index);
+    };
+    await client.watch("b", { from: 4 }).started;
+    expect(service.logins).toBe(2);
+  });
+
+  it.each([
+    ["an old etcd, after one more login", 0n, 2],
+    ["any other server, at once", -1n, 1],
+  ])("is distinguished from a missing permission on %s", async (_, watchId, logins) => {
+    const { service, client } = createFixture({ auth });
+    service.onCreate = (stream) => stream.send({ watchId, created: true, canceled: true, cancelReason: denied });
+    await expect(take(client.watch("b", { from: 4 }), 1)).rejects.toMatchObject({ code: "PermissionDenied" });
+    expect(service.logins).toBe(logins);
+  });
 });
 
 describe("a progress response", () => {

@@ -74,11 +74,11 @@ async function assertCurrent(session: Session, { endpoint, status }: Source, sig
   if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
   // Skip the check on a learner, because a learner serves no linearizable reads.
   if (status.isLearner) return;
+  const call = session.at(endpoint, { ...session.deadline(), signal });
   try {
-    await session.raw.cluster.memberList(
-      { linearizable: true },
-      session.at(endpoint, { ...session.deadline(), signal }),
-    );
+    // etcd 3.4 ignores `linearizable` in MemberList.
+    if (status.version.startsWith("3.4.")) await session.raw.kv.range({ key: Uint8Array.of(0), countOnly: true }, call);
+    else await session.raw.cluster.memberList({ linearizable: true }, call);
   } catch (error) {
     signal.throwIfAborted();
     const problem = `a linearizable read at ${endpoint} failed (${failureReason(error)}), so its data may lack the latest writes`;

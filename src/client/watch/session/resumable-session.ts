@@ -459,6 +459,8 @@ export function cancelText(reason: string): string {
 /** True if the watch was rejected because of its token, which may have expired while the watch was disconnected. */
 export function refusedForToken(response: WatchResponse): boolean {
   const name = statusName(cancelText(response.cancelReason));
+  // etcd before 3.4.22 and 3.5.6 reports an expired token as a missing permission. Only those versions reject a watch with its own id.
+  if (name === "PermissionDenied") return response.created && response.watchId !== broadcastId;
   return name !== undefined && tokenRefusals.has(name);
 }
 
