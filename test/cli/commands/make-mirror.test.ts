@@ -232,6 +232,25 @@ describe.each(serverTargets)("between two $name servers", ({ program: server }) 
     });
   });
 
+  it("with --until, exits after copying the leases, users and roles, and prints a summary", async () => {
+    const { id } = await source.leases.grant(600, { keepAlive: false });
+    await source.put("all/held", "x", { lease: id });
+    await source.auth.roles.add("reader");
+    const flags = ["--prefix=all/", "--until=all/end", "--leases", "--auth", "--endpoints", members[0].endpoint];
+    const ended = litectl(["make-mirror", members[1].endpoint, ...flags]);
+    expect(await arrived("all/held", "x")).toMatchObject({ lease: id });
+    await source.auth.users.add("ada", { password: "secret" });
+    await source.auth.users.grant("ada", "reader");
+    const { revision } = (await source.put("all/end", "")).header;
+    const { exitCode, stdout, stderr } = await ended;
+    expect([exitCode, stdout + stderr]).toEqual([
+      0,
+      `Mirrored the keys up to revision ${revision}, 1 lease, 1 user and 1 role\n` +
+        `Passwords were not copied. Set the passwords of "ada" at the destination before you run 'auth enable' there.\n`,
+    ]);
+    expect(await copy.auth.users.get("ada")).toMatchObject({ roles: ["reader"] });
+  });
+
   it("exits with the destination's error", async () => {
     await source.put("whole", "x");
     const mirror = start("--prefix=whole", "--no-dest-prefix");
