@@ -190,3 +190,11 @@ export class WireError extends Error {
     this.code = wireStatus.code;
   }
 }
+
+/** The error of a cluster whose data has moved. With UNAVAILABLE, clients keep trying, and so carry on once their address is switched. */
+export function movedStatus(destination: string): WireStatus {
+  return { code: Code.UNAVAILABLE, message: `litecd: this cluster has moved to ${destination}` };
+}
+
+/** The gRPC metadata of the calls that may read a cluster that has moved, or lift its fence. */
+export const moveMetadataKey = "litecd-move";

@@ -133,6 +133,7 @@ export type {
   RawLease,
   RawLock,
   RawMaintenance,
+  RawMove,
   RawTimes,
   RawTrust,
   RawUnaries,

@@ -170,6 +170,7 @@ export class SequentialModel {
       case "timeMark":
       case "downgrade":
       case "trustSet":
+      case "moved":
       case "auth":
         return "";
     }

@@ -1,7 +1,6 @@
 /** Moves three members with TLS and authentication from etcd to litecd and back, under random load and while leaders are killed. */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, onTestFinished } from "vitest";
-import { isLockLease } from "../../src/cli/transfer/revisions/replay-lock.js";
 import { createClient, type EtcdClient, isEtcdError, op } from "../../src/client/index.js";
 import { type End, ended, Moving } from "../cli/move/moving.js";
 import { TestCa } from "../support/certificates.js";
@@ -28,7 +27,8 @@ async function writeUntilFenced(client: EtcdClient, ttl: () => number) {
     } catch (error) {
       if (isEtcdError(error, "Corrupt")) return revision;
       // A leader was killed, which may also delay a write beyond the end of its lease.
-      if (!isEtcdError(error) || !(error.retryable || error.code === "LeaseNotFound")) throw error;
+      // The fence of etcd 3.5 begins with a NOSPACE alarm.
+      if (!isEtcdError(error) || !(error.retryable || ["LeaseNotFound", "NoSpace"].includes(error.code))) throw error;
     }
     await delay(20);
   }
@@ -99,14 +99,12 @@ it("keeps every revision, lease and password, there and back", { timeout: 400_00
       .poll(ttls, { interval: 500 })
       .toSatisfy((all: unknown[]) => all.length > 0 && all.every((one) => one === 600));
 
-    const cutOver = moving.mirror("--cut-over", "--yes");
+    const cutOver = moving.mirror("--cut-over", "--yes", "--trusted-clients");
     const failed = ended(cutOver).then(({ exit, stderr }) => (exit === 0 ? writing : expect.unreachable(stderr)));
     const acknowledged = await Promise.race([writing, failed]);
     await restartLeader(round === 1 ? destination : source);
     // A cutover may fail with its leader, but then the next one finishes.
-    if ((await ended(cutOver)).exit !== 0) await moving.cutOver();
-    // If the leader was killed just as the cutover revoked its lock, the lock expires.
-    await expect.poll(async () => (await destination.client.leases.list()).some(isLockLease)).toBe(false);
+    if ((await ended(cutOver)).exit !== 0) await moving.cutOver("--trusted-clients");
     await moving.expectMoved();
     const hashes = async () => {
       const { endpoints, raw } = destination.client;

@@ -71,6 +71,9 @@ export interface Command {
     | //
     /** Only in clusters created with `litecd init`. No release without this command can create or join such a cluster. */
     { $case: "trustSet"; value: TrustSet }
+    | //
+    /** Since member version 3.9. */
+    { $case: "moved"; value: Moved }
     | undefined;
 }
 
@@ -198,6 +201,12 @@ export interface TrustSet {
   document: string;
 }
 
+/** Raises the CORRUPT alarm of a cluster whose data has moved, and records where the data is now. */
+export interface Moved {
+  alarmId: bigint;
+  destination: string;
+}
+
 function createBaseCommand(): Command {
   return { origin: 0n, boot: 0, sequence: 0n, caller: undefined, body: undefined };
 }
@@ -276,6 +285,9 @@ export const Command: MessageFns<Command> = {
         break;
       case "trustSet":
         TrustSet.encode(message.body.value, writer.uint32(218).fork()).join();
+        break;
+      case "moved":
+        Moved.encode(message.body.value, writer.uint32(226).fork()).join();
         break;
     }
     return writer;
@@ -470,6 +482,14 @@ export const Command: MessageFns<Command> = {
             message.body = { $case: "trustSet", value: TrustSet.decode(reader, reader.uint32()) };
             continue;
           }
+          case 28: {
+            if (tag !== 226) {
+              break;
+            }
+
+            message.body = { $case: "moved", value: Moved.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -599,6 +619,12 @@ export const Command: MessageFns<Command> = {
       case "trustSet": {
         if (object.body?.value !== undefined && object.body?.value !== null) {
           message.body = { $case: "trustSet", value: TrustSet.fromPartial(object.body.value) };
+        }
+        break;
+      }
+      case "moved": {
+        if (object.body?.value !== undefined && object.body?.value !== null) {
+          message.body = { $case: "moved", value: Moved.fromPartial(object.body.value) };
         }
         break;
       }
@@ -2012,6 +2038,76 @@ export const TrustSet: MessageFns<TrustSet> = {
       ? BigInt(object.expectedVersion)
       : 0n;
     message.document = object.document ?? "";
+    return message;
+  },
+};
+
+function createBaseMoved(): Moved {
+  return { alarmId: 0n, destination: "" };
+}
+
+export const Moved: MessageFns<Moved> = {
+  encode(message: Moved, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.alarmId !== 0n) {
+      if (BigInt.asUintN(64, message.alarmId) !== message.alarmId) {
+        throw new globalThis.Error("value provided for field message.alarmId of type fixed64 too large");
+      }
+      writer.uint32(9).fixed64(message.alarmId);
+    }
+    if (message.destination !== "") {
+      writer.uint32(18).string(message.destination);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Moved {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoved();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.alarmId = reader.fixed64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.destination = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Moved>, I>>(base?: I): Moved {
+    return Moved.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Moved>, I>>(object: I): Moved {
+    const message = createBaseMoved();
+    message.alarmId = (object.alarmId !== undefined && object.alarmId !== null) ? BigInt(object.alarmId) : 0n;
+    message.destination = object.destination ?? "";
     return message;
   },
 };

@@ -71,7 +71,7 @@ function alarm(facts: Facts): Outcome {
     const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
     if (kind === undefined) continue;
     const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
-    if (kind === "CORRUPT" && isFence(id)) {
+    if (isFence(id)) {
       fences.push(id);
       continue;
     }
@@ -86,7 +86,7 @@ function alarm(facts: Facts): Outcome {
   }
   const fence = explainFence(fences);
   const meaning =
-    "No data is corrupt. The cluster refuses writes with a CORRUPT alarm, and its reads and watches may be stale.";
+    "No data is corrupt. The cluster refuses writes with a CORRUPT alarm, and its reads and watches fail or may be stale.";
   if (fence !== undefined) alarms.set("fence", { level: "critical", ...fence, meaning });
   return found(...alarms.values());
 }

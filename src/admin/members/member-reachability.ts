@@ -12,6 +12,7 @@ import { deadlineCause, deadlineText, errorText } from "../error-text.js";
 import { forceNewClusterAdvice } from "../health/quorum-checks.js";
 import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknown } from "../health/types.js";
 import { OperationError } from "../operation-error.js";
+import { moveMetadata } from "../transfer/fence-calls.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
@@ -267,7 +268,7 @@ export async function timeRead(
   const startedMs = performance.now();
   const request = { key: Buffer.from("health"), serializable };
   try {
-    const targetedOptions = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs };
+    const targetedOptions = { ...cluster.at(endpoint, { timeoutMs, metadata: moveMetadata }), timeoutMs };
     await retryUnlessNoLeader(targetedOptions, (options) => cluster.client.raw.kv.range(request, options));
   } catch (error) {
     if (!isDenied(error)) throw error;

@@ -5,6 +5,9 @@
 
 const [fenceTag, movedTag] = [0xfe9ce000n, 0xfe9ce001n];
 
+/** The alarm that tells a guard to end, because the fence is about to be lifted. */
+export const liftingId = 0xfe9ce002_00000000n;
+
 /** The steps to lift a fence whose cutover cannot finish. */
 export const giveUpAdvice: string =
   "To give up instead, make sure that no client has written to the new cluster, stop that cluster, and run 'litectl alarm disarm' at " +
@@ -25,10 +28,10 @@ export function fenceId(run: number): bigint {
 }
 
 export function isFence(memberId: bigint): boolean {
-  return memberId >> 32n === fenceTag || isMoved(memberId);
+  return memberId >> 32n === fenceTag || isMoved(memberId) || memberId === liftingId;
 }
 
-/** Explains the fence among the member IDs of a cluster's CORRUPT alarms. Returns undefined if there is none. */
+/** Explains the fence among the member IDs of a cluster's alarms. Returns undefined if there is none. */
 export function explainFence(
   memberIds: readonly bigint[],
 ): { readonly what: string; readonly help: string } | undefined {

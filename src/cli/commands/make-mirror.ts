@@ -32,8 +32,9 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     "unless it exceeds the destination's limits.\n\n" +
     "To move a live cluster, restore a snapshot of it as the destination, and pass --keep-revisions. Revisions, history and\n" +
     "leases then arrive unchanged. --cut-over copies users and passwords, blocks all writes to the source for good, and exits\n" +
-    "with code 0 once both clusters are equal; -w json prints {revision}. It replaces a mirror that is still running.\n\n" +
-    "To copy a cluster without its revisions, stop the writers and then put the --until key. The mirror exits with code 0 once\n" +
+    "with code 0 once both clusters are equal; -w json prints {revision}. After a cutover from etcd, the running mirror\n" +
+    "guards the fence and the leases until the old members are stopped.\n\n" +
+    "For a copy that ends, put the --until key after the last write. The mirror exits with code 0 once\n" +
     "the destination is complete. It refuses a destination that has other keys below the prefix, and fails if a key is\n" +
     "written after the --until key. With --until, the mirror merges revisions to keep up, so the destination skips intermediate\n" +
     "states. Only a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +
@@ -46,7 +47,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",
     "litectl make-mirror --keep-revisions 10.0.0.7:2379",
     "litectl make-mirror --keep-revisions --cut-over 10.0.0.7:2379",
-    "litectl make-mirror --leases --auth --until moved 10.0.0.7:2379",
+    "litectl make-mirror --prefix /config/ --until /config/done 10.0.0.7:2379",
   ];
   static override args = { destination: Args.string({ required: true }) };
   static override flags = {
@@ -79,6 +80,10 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     rev: integer({ summary: "if above 1, copy only the changes from this revision on" }),
     "skip-auth": Flags.boolean({
       summary: "with --cut-over: leave the destination's users, roles and passwords as they are",
+    }),
+    "trusted-clients": Flags.boolean({
+      summary:
+        "with --cut-over from etcd 3.4 or 3.5: accept that the fence lets any client of the source manage its users",
     }),
     until: Flags.string({
       summary: "exit when this key is put at the source, after copying all earlier changes; the key is not copied",
@@ -126,6 +131,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
       "cut-over": cutsOver,
       "lift-fence": liftsFence,
       "skip-auth": skipsAuth,
+      "trusted-clients": trustsClients,
       "dry-run": isDryRun,
       yes: isConfirmed,
     } = values;
@@ -147,7 +153,15 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
       .finally(() => clearTimeout(notice));
     const { keepRevisions } = await import("../transfer/revisions/keep-revisions.js");
     const opsMax = Number(values["max-txn-ops"]);
-    await keepRevisions(source, destination, { opsMax, cutsOver, liftsFence, skipsAuth, isDryRun, isConfirmed });
+    await keepRevisions(source, destination, {
+      opsMax,
+      cutsOver,
+      liftsFence,
+      skipsAuth,
+      trustsClients,
+      isDryRun,
+      isConfirmed,
+    });
   }
 }
 
@@ -160,11 +174,11 @@ function checkMoveFlags(values: Values): void {
     if (name !== undefined) throw badArguments(`--${name} ${problem}`);
   };
   if (!values["keep-revisions"])
-    return refuse(["cut-over", "lift-fence", "skip-auth", "yes"], "needs --keep-revisions");
+    return refuse(["cut-over", "lift-fence", "skip-auth", "trusted-clients", "yes"], "needs --keep-revisions");
   const partial = ["prefix", "dest-prefix", "no-dest-prefix", "rev", "at", "until", "leases", "auth"] as const;
   refuse(partial, "cannot be used with --keep-revisions, which copies the whole cluster");
   if (values["cut-over"]) refuse(["lift-fence"], "cannot be used with --cut-over: prepare the rollback first");
-  else refuse(["skip-auth", "dry-run"], "needs --cut-over");
+  else refuse(["skip-auth", "trusted-clients", "dry-run"], "needs --cut-over");
 }
 
 /** Throws Failure (exit code 128) for conflicting flags. */

@@ -1,13 +1,16 @@
 /** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
 
+import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { ignoreError } from "../../admin/ignore-error.js";
+import { moveMetadata } from "../../admin/transfer/fence-calls.js";
 import { hexId } from "../../base/text/format-numbers.js";
-import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
+import { type CallOptions, type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { retryUntilDone } from "./mirror-writer.js";
 
 const concurrentCallsMax = 128;
+const readsMax = 8;
 
 /**
  * Copies leases to the destination and renews the copies. A copy has the same ID and TTL as its original, so that the lease holder can
@@ -16,6 +19,8 @@ const concurrentCallsMax = 128;
 export class LeaseMirror {
   protected readonly source: EtcdClient;
   protected readonly destination: EtcdClient;
+  private readonly prefix: Uint8Array;
+  /** Whether to also copy leases that have no mirrored keys, because their holders may be about to attach keys. */
   private readonly withIdle: boolean;
   /**
    * The copied leases by ID. When the client reports a copy as lost, its entry is replaced by a lookup at the destination. The lookup
@@ -23,14 +28,15 @@ export class LeaseMirror {
    */
   protected readonly copies = new Map<bigint, Promise<Lease | undefined>>();
 
-  /** If `withIdle` is true, also copies leases that have no mirrored keys, because their holders may be about to attach keys. */
+  /** `prefix` is that of the mirrored keys. */
   constructor(
     { source, destination }: { readonly source: EtcdClient; readonly destination: EtcdClient },
-    { withIdle }: { readonly withIdle: boolean },
+    prefix: Uint8Array,
   ) {
     this.source = source;
     this.destination = destination;
-    this.withIdle = withIdle;
+    this.prefix = prefix;
+    this.withIdle = prefix.length === 0;
   }
 
   get count(): number {
@@ -75,7 +81,12 @@ export class LeaseMirror {
 
   /** Returns the granted TTL, or undefined if the lease has ended. */
   protected async ttlAtSource(id: bigint): Promise<number | undefined> {
-    const { grantedTTL } = await this.source.raw.lease.leaseTimeToLive({ ID: id }, noDeadline);
+    const { source, prefix } = this;
+    const options = { ...noDeadline, target: "leader", metadata: moveMetadata } as const;
+    const lookUp = () => source.raw.lease.leaseTimeToLive({ ID: id }, options);
+    // A leader that has just woken up from a freeze does not know the newest leases.
+    const first = await lookUp();
+    const { grantedTTL } = first.grantedTTL > 0n ? first : await atCurrentMember(source, lookUp, options, prefix);
     return grantedTTL > 0n ? Number(grantedTTL) : undefined;
   }
 
@@ -113,6 +124,29 @@ export class LeaseMirror {
     this.copies.delete(id);
     if (copy !== undefined) await ignoreError(copy.revoke(retryUntilDone), "LeaseNotFound");
   }
+}
+
+/**
+ * Makes a call that etcd serves from a member's own state. Only the response of a member that has just served a linearizable read counts.
+ * The user must be permitted to read `key`, unless it is empty.
+ */
+export async function atCurrentMember<Response extends { readonly header: ResponseHeader | undefined }>(
+  { raw }: EtcdClient,
+  call: () => Promise<Response>,
+  options: CallOptions,
+  key: Uint8Array = new Uint8Array(),
+): Promise<Response> {
+  const read = { key: key.length > 0 ? key : Uint8Array.of(0), countOnly: true };
+  const current = new Set<bigint | undefined>();
+  for (let reads = 1; reads <= readsMax; reads++) {
+    for (let done = 0; done < reads; done++) current.add((await raw.kv.range(read, options)).header?.memberId);
+    const response = await call();
+    if (current.has(response.header?.memberId)) return response;
+  }
+  throw new Failure(
+    ExitCode.Error,
+    "cannot read the leases, because every call reaches another member: give the leader's address",
+  );
 }
 
 export async function forEach(ids: readonly bigint[], work: (id: bigint) => Promise<void>): Promise<void> {

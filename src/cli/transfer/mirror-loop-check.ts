@@ -33,7 +33,7 @@ export async function refuseMirrorOntoItself(
  * Whether source and destination are the same cluster. Grants a lease with a random ID at the destination and looks it up at the source.
  * Comparing cluster IDs would not work, because all clusters started with default flags have the same ID.
  */
-export async function isSameCluster({ source, destination }: MirrorClusters): Promise<boolean> {
+async function isSameCluster({ source, destination }: MirrorClusters): Promise<boolean> {
   const { leases } = destination.client;
   for (let attempt = 1; ; attempt++) {
     let isAtSource = false;

@@ -66,8 +66,7 @@ export class Mirror {
     this.destination = destination;
     this.plan = plan;
     this.writer = new MirrorWriter(destination.raw, plan.opsMax);
-    const withIdle = plan.prefix.length === 0;
-    this.leases = plan.withLeases === true ? new LeaseMirror({ source, destination }, { withIdle }) : undefined;
+    this.leases = plan.withLeases === true ? new LeaseMirror({ source, destination }, plan.prefix) : undefined;
     this.auth = plan.withAuth === true ? new AuthMirror(ends) : undefined;
   }
 

@@ -2,7 +2,7 @@
  * Classifies a failed attempt and decides whether to retry. A write is retried only if it is idempotent or provably was not applied. If the
  * error's message and code prove nothing, the outcome of the write is "unknown".
  */
-import { Code, type StatusName } from "../../../proto/status.js";
+import { Code, movedStatus, type StatusName } from "../../../proto/status.js";
 import { type EtcdErrorCode, type Outcome, statusName } from "../errors.js";
 import type { MethodFacts, TransportError } from "../transport/transport.js";
 
@@ -95,6 +95,9 @@ export function classifyFailure(failure: TransportError, retryContext: RetryCont
   if (!failure.sent) return classifyUnsent(failure, retryContext);
   const name = statusName(failure.message);
   if (name !== undefined) return classifyServerError(name, failure, retryContext);
+  // Waiting for the address to be switched would not help, because the client refuses another cluster.
+  if (failure.message.startsWith(movedStatus("").message))
+    return { code: "Other", outcome: "not-applied", remedy: "stop", passing: false, serverMessage: failure.message };
   const refused = refusals.has(failure.grpcStatus);
   const outcome = refused || retryContext.kind === "read" ? "not-applied" : "unknown";
   const code = toErrorCode(failure.grpcStatus);

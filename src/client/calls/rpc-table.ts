@@ -1,4 +1,5 @@
 /** The table of all RPCs: each one's path, message encoding and retry classification. */
+
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import { createEncoder } from "../../../proto/encoded.js";
 import * as election from "../../../proto/gen/etcd/election.js";
@@ -7,6 +8,7 @@ import * as lock from "../../../proto/gen/etcd/lock.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { BackupDefinition } from "../../../proto/gen/litecd/backup.js";
 import { ClientsDefinition } from "../../../proto/gen/litecd/clients.js";
+import { MoveDefinition } from "../../../proto/gen/litecd/move.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
@@ -222,6 +224,10 @@ export const backupMethods = {
 
 export const clientsMethods = {
   clientLoad: method(methodsOf(ClientsDefinition).clientLoad, "read", "irrelevant"),
+};
+
+export const moveMethods = {
+  markMoved: method(methodsOf(MoveDefinition).markMoved, "write"),
 };
 
 export const streamMethods = {

@@ -1,10 +1,12 @@
 /** Types of the raw client, which exposes etcd's RPCs with their protobuf messages. Omitted request fields take their protobuf defaults. */
+
 import type * as election from "../../../proto/gen/etcd/election.js";
 import type * as health from "../../../proto/gen/etcd/health.js";
 import type * as lock from "../../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type * as backup from "../../../proto/gen/litecd/backup.js";
 import type * as clients from "../../../proto/gen/litecd/clients.js";
+import type * as move from "../../../proto/gen/litecd/move.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import type { CallOptions } from "../calls/options.js";
@@ -314,6 +316,12 @@ export interface RawClients extends RawUnaries<typeof clients.ClientsDefinition>
   ): Promise<clients.ClientLoadResponse>;
 }
 
+/** The RPC of litecd's `Move` service. It requires the root role. On etcd, it rejects with an UnsupportedError. */
+export interface RawMove extends RawUnaries<typeof move.MoveDefinition> {
+  /** Fences a cluster whose data has moved. `litectl make-mirror --cut-over` calls it. */
+  markMoved(request: rpc.DeepPartial<move.MarkMovedRequest>, options?: CallOptions): Promise<move.MarkMovedResponse>;
+}
+
 /** All RPCs, grouped by service. */
 export interface RawClient {
   /** The `KV` service: reads, writes, transactions and compaction. */
@@ -339,6 +347,8 @@ export interface RawClient {
   readonly backup?: RawBackup;
   /** The `Clients` service: the load of each client. Optional for the same reason as `trust`. */
   readonly clients?: RawClients;
+  /** The `Move` service: the fence after a cutover. Optional for the same reason as `trust`. */
+  readonly move?: RawMove;
   /** The `Election` service: server-side elections. */
   readonly election: RawElection;
   /** The gRPC `Health` service. */

@@ -14,6 +14,7 @@ import {
   leaseMethods,
   lockMethods,
   maintenanceMethods,
+  moveMethods,
   streamMethods,
   timesMethods,
   trustMethods,
@@ -57,6 +58,7 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     trust: unaries(calls, "trust", trustMethods),
     backup: unaries(calls, "backup", backupMethods),
     clients: unaries(calls, "clients", clientsMethods),
+    move: unaries(calls, "move", moveMethods),
     watch: (request, options = {}) => {
       known.rawWatch.check(options);
       const create = WatchCreateRequest.fromPartial(request);

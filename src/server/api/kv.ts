@@ -17,6 +17,7 @@ import {
   validateTxn,
 } from "./kv-validate.js";
 import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
+import { assertNotMoved } from "./move.js";
 import { checkQuota, putCostBytes, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
@@ -131,7 +132,10 @@ async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.
 async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   const bytesMax = deps.limits.txnResponseBytesMax;
-  if (!isSerializable(request)) await replica.linearizableRead(context);
+  if (!isSerializable(request)) {
+    await replica.linearizableRead(context);
+    assertNotMoved(replica, context);
+  }
   const caller = await guard.caller(context);
   const call = { deps, context, caller };
   if (deps.readSlices.isUsedUp) await deps.readSlices.next(call);

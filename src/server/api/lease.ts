@@ -7,6 +7,7 @@ import { orderLeases } from "../state/kv/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type LongReadDependencies, runOnWorkerIfLong } from "./local-reads.js";
+import { assertNotMoved } from "./move.js";
 import { checkQuota, leaseGrantCostBytes } from "./quota.js";
 import { decoded, headerAt, headerNow, type LeaseHandlers, withEncoded } from "./types.js";
 
@@ -76,6 +77,7 @@ async function* keepAlive(
     const caller = await guard.caller(context);
     if (replica.state.auth().isEnforcedFor(caller))
       replica.state.assertLeaseAllowed({ caller, accessType: "write" }, ID);
+    assertNotMoved(replica, context);
     const ttlSeconds = replica.leases.renewAtOnce(ID) ?? (await replica.leases.renew(ID, context));
     if (ttlSeconds > 0) onCall?.("leaseRenew");
     yield { header, ID, TTL: BigInt(ttlSeconds) };

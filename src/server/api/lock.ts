@@ -23,6 +23,7 @@ import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
+import { assertNotMoved } from "./move.js";
 import type { KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
 import { WatchFeed } from "./watch.js";
 
@@ -225,13 +226,14 @@ interface WatchedRange {
  * then read the keys again. Throws if the caller lacks or loses the permission to read them.
  */
 export async function* watchEvents(
-  { hub, clock, guard }: LockDependencies,
+  { hub, clock, guard, replica }: LockDependencies,
   watched: WatchedRange,
   context: CallContext,
 ): AsyncGenerator<Event> {
   const { signal } = context;
   const permission = await guard.watcher(context, watched);
-  const feed = new WatchFeed({ hub, clock, signal, abortStatus: status.Canceled });
+  const check = (): void => assertNotMoved(replica, context);
+  const feed = new WatchFeed({ hub, clock, signal, abortStatus: status.Canceled, check });
   try {
     feed.stream.create({
       interval: rangeToInterval(watched.key, watched.rangeEnd),

@@ -27,6 +27,7 @@ import type { SnapshotStream } from "../replica/types.js";
 import type { Alarm } from "../state/types.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
+import { assertNotMoved } from "./move.js";
 import { type HealthHandlers, headerAt, headerNow, type MaintenanceHandlers } from "./types.js";
 
 export function createMaintenance(deps: GuardedDependencies, serving: ServingStatus): MaintenanceHandlers {
@@ -82,6 +83,10 @@ async function alarm(
     const all = replica.state.alarms().map(toAlarmMember);
     const alarms = all.filter((one) => request.alarm === rpc.AlarmType.NONE || one.alarm === request.alarm);
     return { header: headerNow(replica), alarms };
+  }
+  if (request.action === rpc.AlarmRequest_AlarmAction.DEACTIVATE) {
+    await replica.linearizableRead(context);
+    if (request.memberID === replica.state.moved()?.alarmId) assertNotMoved(replica, context);
   }
   const body = { $case: "alarm", value: request } as const;
   const { revision, response } = await replica.propose<"alarm">(body, new CallOptions(context, caller));

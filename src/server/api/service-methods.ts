@@ -1,10 +1,12 @@
 /** The generated gRPC methods of each service, keyed by the names of their handlers. */
+
 import { ElectionDefinition } from "../../../proto/gen/etcd/election.js";
 import { HealthDefinition } from "../../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../../proto/gen/etcd/lock.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { BackupDefinition } from "../../../proto/gen/litecd/backup.js";
 import { ClientsDefinition } from "../../../proto/gen/litecd/clients.js";
+import { MoveDefinition } from "../../../proto/gen/litecd/move.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
@@ -32,4 +34,5 @@ export const serviceMethods: Readonly<Record<keyof Services, Readonly<Record<str
   trust: methodsOf(TrustDefinition),
   backup: methodsOf(BackupDefinition),
   clients: methodsOf(ClientsDefinition),
+  move: methodsOf(MoveDefinition),
 };

@@ -1,4 +1,5 @@
 /** Creates all API services of the server. */
+
 import { AuditLog } from "./auth/audit-log.js";
 import { createAuth } from "./auth/auth.js";
 import { Guard } from "./auth/guard.js";
@@ -12,6 +13,7 @@ import { createKv } from "./kv.js";
 import { createLease } from "./lease.js";
 import { createLock } from "./lock.js";
 import { createHealth, createMaintenance, ServingStatus } from "./maintenance.js";
+import { createMove } from "./move.js";
 import { createTimes } from "./revision-timestamps.js";
 import { unmanagedTrust } from "./trust.js";
 import type { Services } from "./types.js";
@@ -38,5 +40,6 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
     trust: deps.trust?.(deps) ?? unmanagedTrust,
     backup: createBackup(deps),
     clients: createClients(deps),
+    move: createMove(deps),
   });
 }

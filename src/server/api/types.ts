@@ -2,6 +2,7 @@
  * Types of the API handlers, which are plain functions of a request and its context. The handlers do not depend on gRPC, so both the gRPC
  * server and the JSON gateway can call them.
  */
+
 import type * as election from "../../../proto/gen/etcd/election.js";
 import type * as health from "../../../proto/gen/etcd/health.js";
 import type * as lock from "../../../proto/gen/etcd/lock.js";
@@ -9,6 +10,7 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import type * as backup from "../../../proto/gen/litecd/backup.js";
 import type * as clients from "../../../proto/gen/litecd/clients.js";
+import type * as move from "../../../proto/gen/litecd/move.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { noBytes } from "../../../proto/no-bytes.js";
@@ -74,6 +76,7 @@ export type TimesHandlers = Handlers<times.TimesDefinition>;
 export type TrustHandlers = Handlers<trust.TrustDefinition>;
 export type BackupHandlers = Handlers<backup.BackupDefinition>;
 export type ClientsHandlers = Handlers<clients.ClientsDefinition>;
+export type MoveHandlers = Handlers<move.MoveDefinition>;
 
 /** All services of the server. The transports depend only on this interface. */
 export interface Services {
@@ -90,6 +93,7 @@ export interface Services {
   readonly trust: TrustHandlers;
   readonly backup: BackupHandlers;
   readonly clients: ClientsHandlers;
+  readonly move: MoveHandlers;
 }
 
 /** Limits that the services enforce, all set by flags. */

@@ -2,6 +2,7 @@
  * The Watch service. The watch hub matches events to watchers. This file opens one hub stream per call, passes the client's requests to
  * that stream, and sends the stream's messages back in order.
  */
+
 import { encoded } from "../../../proto/encoded.js";
 import { Event } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -31,6 +32,7 @@ import {
 } from "../watch/watcher.js";
 import { type Budget, costs, type Work, type WorkQueue } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
+import { assertNotMoved } from "./move.js";
 import { headerAt, type WatchHandlers } from "./types.js";
 
 /** A response may exceed the request size limit by this much before it is fragmented. Incoming requests get the same allowance. */
@@ -64,7 +66,8 @@ interface WatchCall<Output> {
 async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<WatchRequest>): AsyncGenerator<Output> {
   const { deps, context, finish } = call;
   const { hub, clock, replica, guard } = deps;
-  const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
+  const check = (): void => assertNotMoved(replica, context);
+  const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled, check });
   /** Stands for the next message with shared events. */
   let holder = {};
   feed.stream.onBlocking = (contention) => {
@@ -316,6 +319,8 @@ export interface WatchFeedOptions {
   readonly signal: AbortSignal;
   /** The status to throw if the abort reason is not a WireError. */
   readonly abortStatus: WireStatus;
+  /** Throws to end the feed. It is called before every message, and when the hub wakes all streams. */
+  readonly check: () => void;
 }
 
 /** Wraps a stream of the watch hub as an async iterable, for the Watch, Lock and Election services. Call `close` when done. */
@@ -413,6 +418,7 @@ export class WatchFeed {
     if (signal.aborted) throw abortErrorOr(signal, abortStatus);
     if (this.failure !== undefined) throw this.failure.error;
     if (this.options.hub.suspended) throw new WireError(suspended);
+    this.options.check();
   }
 }
 

@@ -119,14 +119,19 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
     schedule: fatalOnError(deps),
     ...watch,
   });
+  const endWatchesIfMoved = (): void => {
+    if (state.reader.moved() !== undefined) hub.wakeStreams();
+  };
   const replica = new LocalReplica({
     ...deps,
     onApplied: (batch) => {
       hub.onApplied(batch);
+      endWatchesIfMoved();
       deps.onApplied?.(batch);
     },
     onRestored: () => {
       hub.restored();
+      endWatchesIfMoved();
       deps.onRestored?.();
     },
     needsHistory: (compactRevision) => hub.needsHistory(compactRevision),

@@ -60,6 +60,7 @@ function describeCommand(body: CommandBody): string {
       return body.value.op === undefined ? "auth:<>" : describeAuth(body.value.op);
     case "downgrade":
     case "trustSet":
+    case "moved":
     case "memberAdd":
     case "memberRemove":
     case "memberUpdate":

@@ -6,16 +6,20 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
+import type { Moved } from "../../../proto/gen/internal/command.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { StateHash } from "./checks/hash.js";
 import type { StoredAlarm } from "./file/small-tables.js";
 import type { StateStore } from "./file/state-file-connection.js";
+import type { StateTables } from "./file/state-tables.js";
 import type { Alarm, CommandBody } from "./types.js";
 
 /** The alarms of all members. They are cached in memory, because every command is checked against them. */
 export class Alarms {
   readonly #store: StateStore;
   #active: readonly StoredAlarm[] = [];
+  /** Set while the alarm of a `moved` command is active. */
+  moved: Moved | undefined;
 
   constructor(store: StateStore) {
     this.#store = store;
@@ -24,6 +28,12 @@ export class Alarms {
   /** Loads the alarms from the current state file. */
   load(): void {
     this.#active = this.#store.tables.alarms.all();
+    this.moved = readMoved(this.#store.tables);
+  }
+
+  markMoved({ alarmId, destination }: Moved, hash: StateHash): readonly Alarm[] {
+    this.#store.tables.meta.putText("moved", `${alarmId} ${destination}`);
+    return this.#activate({ memberId: alarmId, type: AlarmType.CORRUPT }, hash);
   }
 
   list(): readonly Alarm[] {
@@ -67,10 +77,19 @@ export class Alarms {
   /** Removes only the alarm with exactly this member and type. Member ID 0 and type NONE are not wildcards. */
   #deactivate(alarm: StoredAlarm, hash: StateHash): readonly Alarm[] {
     if (!this.#store.tables.alarms.remove(alarm)) return [];
+    if (alarm.memberId === this.moved?.alarmId && alarm.type === AlarmType.CORRUPT)
+      this.#store.tables.meta.removeText("moved");
     hash.record("disarmed", alarm.memberId, alarm.type);
     this.load();
     return toAlarm(alarm);
   }
+}
+
+/** The record may outlast its alarm, because a restore and earlier releases remove only the alarm. */
+export function readMoved({ alarms, meta }: Pick<StateTables, "alarms" | "meta">): Moved | undefined {
+  const [, id, destination = ""] = /^(\d+) (.*)$/s.exec(meta.text("moved") ?? "") ?? [];
+  const alarm = alarms.all().find(({ memberId, type }) => type === AlarmType.CORRUPT && String(memberId) === id);
+  return alarm && { alarmId: alarm.memberId, destination };
 }
 
 /** Converts the numeric type of each stored alarm to its name. Alarms of unknown types are omitted. */
@@ -105,6 +124,7 @@ function touchesData(body: CommandBody): boolean {
     case "timeMark":
     case "downgrade":
     case "trustSet":
+    case "moved":
     case "auth":
       return false;
   }
@@ -135,6 +155,7 @@ export function needsSpace(body: CommandBody): boolean {
     case "timeMark":
     case "downgrade":
     case "trustSet":
+    case "moved":
     case "auth":
       return false;
   }

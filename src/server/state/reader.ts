@@ -4,6 +4,7 @@
  */
 
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { Moved } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
 import {
   type AccessRequest,
@@ -54,7 +55,7 @@ export interface ReaderParts {
   readonly counters: CounterValues;
   /** Returns the counters of the last SQLite commit. Revision timestamps are complete only up to that commit. */
   readonly committed: () => CounterValues;
-  readonly alarms: { list(): readonly Alarm[] };
+  readonly alarms: { list(): readonly Alarm[]; readonly moved: Moved | undefined };
   readonly auth: AuthSource;
   readonly rangeOnWorker?: RangeOnWorker | undefined;
   readonly readOnWorker?: ReadOnWorker | undefined;
@@ -215,6 +216,10 @@ export class LocalReader implements StateReader {
 
   removedMembers(): readonly bigint[] {
     return this.#store.read(() => this.#store.tables.removed.all());
+  }
+
+  moved(): Moved | undefined {
+    return this.#alarms.moved;
   }
 
   alarms(): readonly Alarm[] {

@@ -14,7 +14,8 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  *   releases can still open the file.
  * - `meta`: named values such as applied_index, applied_term, revision, compact_revision, compact_cursor and cluster_id (8 bytes). It also
  *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version. A cluster created with `litecd init`
- *   also has trust and trust_version. A cluster with continuous backup has backup_timeline.
+ *   also has trust and trust_version. A cluster with continuous backup has backup_timeline. A cluster that has moved has
+ *   moved, which is the member ID of its alarm in decimal, a space, and the destination.
  * - `moment` (revision timestamps): each row covers the revisions from its `first` up to the next row's `first`. `time` is when those
  *   revisions were written, in Unix seconds (0 if unknown). Their author is either `user` or the expiry of `lease`. `doubt` is 1 if a clock
  *   was wrong or the time is unknown.

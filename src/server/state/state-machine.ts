@@ -293,6 +293,8 @@ export class CommandMachine {
         return { ...emptyOutcome, leases: checkpointLeases(operations, body.value, term) };
       case "alarm":
         return { response: { kind: "alarm", alarms: alarms.handle(body.value, hash) }, leases: noLeases };
+      case "moved":
+        return { response: { kind: "alarm", alarms: alarms.markMoved(body.value, hash) }, leases: noLeases };
       case "memberPublish":
         publishMember(this.#parts, body.value);
         return emptyOutcome;

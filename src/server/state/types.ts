@@ -2,9 +2,10 @@
  * The interfaces of the replicated state: the results of applying entries, and the available reads. Revisions, indexes and terms have type
  * `number` here and `bigint` in protobuf messages. Safe integers are enough for 2,800 years at 100,000 writes per second.
  */
+
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { Command } from "../../../proto/gen/internal/command.js";
+import type { Command, Moved } from "../../../proto/gen/internal/command.js";
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
@@ -327,6 +328,8 @@ export interface StateReader {
   /** Returns the IDs of all removed members, sorted. */
   removedMembers(): readonly bigint[];
   alarms(): readonly Alarm[];
+  /** Set if a cutover has moved the data to another cluster. Only the state of a running member reports it. */
+  moved(): Moved | undefined;
   /** The `memberVersion` that all members support, as x.y.0; undefined until a new cluster has agreed on a version. */
   clusterVersion(): string | undefined;
   /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */

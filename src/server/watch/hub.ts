@@ -150,6 +150,11 @@ export class WatchHub {
     this.deliveries.clear();
   }
 
+  /** Calls `onReady` of every stream. */
+  wakeStreams(): void {
+    for (const stream of this.streams.keys()) stream.onReady();
+  }
+
   suspend(suspended: boolean): void {
     this.suspended = suspended;
     for (const listener of this.suspensionListeners) listener();

@@ -91,7 +91,7 @@ export interface WatchTally {
 
 export class WatchStream implements EventSink {
   private readonly host: SharedStreamState;
-  private readonly onReady: () => void;
+  readonly onReady: () => void;
   /** Called on each tick of a contention in which this stream's unsent events block another watcher. */
   onBlocking: ((contention: Contention) => void) | undefined;
   private readonly watchers = new Map<bigint, Watcher>();

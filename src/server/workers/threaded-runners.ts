@@ -211,7 +211,10 @@ class ThreadedState implements StateRunner {
         const { applied, durationMs, times, pages, tables } = unpackApplied(response, this.handle);
         const batch = this.wrote({ result: applied, pages, tables });
         this.observer?.stateApplied({ entries, durationMs, times });
-        this.handle.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
+        const changesAccess = batch.some(
+          ({ auth, result }) => auth !== undefined || (result.kind === "ok" && result.response.kind === "alarm"),
+        );
+        this.handle.invalidate(changesAccess ? "auth" : "no auth");
         done(batch);
       },
       buffersOf(packed),

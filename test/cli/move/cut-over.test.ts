@@ -31,12 +31,12 @@ async function logsIn({ cluster }: End, name: string, password: string): Promise
   );
 }
 
-/** The steps of a cutover at the source: how many Alarm calls have been made, including the one that is being held, and the next call. */
+/** The steps of a cutover, as the calls at the source that lead to them. It tests each new alarm with a DeleteRange. */
 const steps = {
-  "before the fence": [2, "Alarm"],
-  "while it drains": [2, "LeaseLeases"],
-  "after the comparison": [3, "Alarm"],
-  "just before it reports": [3, "Range"],
+  "before the fence": ["Alarm", "Alarm", "Alarm"],
+  "while it drains": ["DeleteRange", "LeaseLeases"],
+  "after the comparison": ["DeleteRange", "LeaseLeases", "Alarm"],
+  "just before it reports": ["DeleteRange", "DeleteRange", "Range"],
 } as const;
 
 /** Starts a cutover, and holds it at a step until `act` has resolved. */
@@ -46,14 +46,14 @@ async function cutOverWith(
   act: (command: Background) => unknown,
 ): Promise<Background> {
   const gate = await moving.gate(moving.source);
-  let alarms = 0;
+  const awaited: string[] = [...steps[step]];
   gate.onCall = async (method) => {
-    if (method === "Alarm") alarms++;
-    if (alarms !== steps[step][0] || method !== steps[step][1]) return;
+    if (method === awaited[0]) awaited.shift();
+    if (awaited.length > 0) return;
     gate.onCall = () => {};
     await act(command);
   };
-  const command = moving.mirror("--cut-over", "--yes");
+  const command = moving.mirror("--cut-over", "--yes", "--trusted-clients");
   return await ended(command);
 }
 
@@ -75,13 +75,16 @@ describe("the users of a cutover", () => {
     await auth.roleAdd({ name: "reader" });
     await auth.roleGrantPermission({ name: "reader", perm: { key: Buffer.from("a"), rangeEnd: Buffer.from("b") } });
     for (const user of ["bøb", "robot"]) await auth.userGrantRole({ user, role: "reader" });
-    expect((await moving.cutOver()).stderr).toContain('- delete the user "gone" at the destination');
     const list = async ({ address }: End) =>
       (await moving.succeed(["export", "--auth"], address)).stdout
         .split("\n")
         .filter((line) => /^\{"(?:user|role":"(?!root))/.test(line));
-    expect(await list(moving.source)).toHaveLength(5);
-    expect(await list(moving.destination)).toEqual(await list(moving.source));
+    const expected = await list(moving.source);
+    expect(expected).toHaveLength(5);
+    if (from !== "litecd") expect(await moving.refusal()).toMatch(/any client can manage its users.*--trusted-clients/);
+    expect(await acceptsWrites(moving.source)).toBe(true);
+    expect((await moving.cutOver("--trusted-clients")).stderr).toContain('- delete the user "gone" at the destination');
+    expect(await list(moving.destination)).toEqual(expected);
     const logins = ["ann:new", "bøb:his", "ann:old", "ann:", "bøb:", "robot:old", "robot:", "gone:old"];
     const results = await Promise.all(
       logins.map((login) => logsIn(moving.destination, ...(login.split(":") as [string, string]))),
@@ -128,7 +131,7 @@ describe("the users of a cutover", () => {
       /users or roles changed.*\nThe fence is lifted/,
     );
     expect(await acceptsWrites(moving.source)).toBe(true);
-    await moving.cutOver();
+    await moving.cutOver("--trusted-clients");
     expect(await logsIn(moving.destination, "ann", "late")).toBe(true);
   });
 });
@@ -153,37 +156,40 @@ describe("a cutover", () => {
     async (step) => {
       await using moving = await Moving.start("etcd", "litecd", oneKey);
       await moving.source.client.put("leased", "1", { ttl: 600 });
+      await moving.follow();
       expect((await cutOverWith(moving, step, kill)).exit).toBe("SIGKILL");
       expect(await acceptsWrites(moving.source)).toBe(step === "before the fence");
       await moving.cutOver();
-      // The lock of the killed run is a lease.
-      await expect.poll(() => moving.destination.client.leases.list(), { interval: 250 }).toHaveLength(1);
       await moving.expectMoved();
     },
   );
 
-  it("leaves a lock of etcdctl with its holder and its queue", async () => {
-    await using moving = await Moving.start("etcd", "litecd");
-    const forwarder = await moving.forwarder();
-    const lockers: Background[] = [];
-    for (const count of [1, 2, 3]) {
-      const locker = new Background(
-        spawn(join(realEtcdDirectory, "etcdctl"), ["--endpoints", forwarder.endpoint, "lock", "--ttl=30", "job"]),
-        [],
-      );
-      moving.defer(async () => void (await kill(locker)));
-      lockers.push(locker);
-      await expect.poll(() => moving.source.client.count({ prefix: "job/" })).toBe(count);
-    }
-    await moving.cutOver();
-    moving.switchClients(forwarder);
-    for (const [at, locker] of lockers.entries()) {
-      await locker.waitForOutput("job/");
-      expect(lockers.map(({ stdout }) => stdout !== "")).toEqual(lockers.map((_, other) => other <= at));
-      expect(await moving.destination.client.count({ prefix: "job/" })).toBe(3 - at);
-      locker.child.kill("SIGINT");
-    }
-  });
+  it.each<Server>(["etcd", "litecd"])(
+    "from %s leaves a lock of etcdctl with its holder and its queue",
+    async (from) => {
+      await using moving = await Moving.start(from, "litecd");
+      const forwarder = await moving.forwarder();
+      const lockers: Background[] = [];
+      for (const count of [1, 2, 3]) {
+        const locker = new Background(
+          spawn(join(realEtcdDirectory, "etcdctl"), ["--endpoints", forwarder.endpoint, "lock", "--ttl=30", "job"]),
+          [],
+        );
+        moving.defer(async () => void (await kill(locker)));
+        lockers.push(locker);
+        await expect.poll(() => moving.source.client.count({ prefix: "job/" })).toBe(count);
+      }
+      await moving.follow();
+      await moving.cutOver();
+      moving.switchClients(forwarder);
+      for (const [at, locker] of lockers.entries()) {
+        await locker.waitForOutput("job/");
+        expect(lockers.map(({ stdout }) => stdout !== "")).toEqual(lockers.map((_, other) => other <= at));
+        expect(await moving.destination.client.count({ prefix: "job/" })).toBe(3 - at);
+        locker.child.kill("SIGINT");
+      }
+    },
+  );
 
   it.each(["SIGINT", "SIGHUP"] as const)("lifts its fence after %s", async (signal) => {
     await using moving = await Moving.start("etcd", "litecd", oneKey);
@@ -226,7 +232,7 @@ describe("a cutover", () => {
     await client.put("new", "1");
     const { id } = await client.leases.grant(600, { keepAlive: false });
     expect((await moving.cutOver()).stdout).toContain("Cut over at revision 2 in an earlier run");
-    expect((await ended(moving.mirror())).stderr).toContain("its data has moved to another cluster");
+    expect((await ended(moving.mirror())).stdout).toContain("The source has moved at revision 2");
     await client.compact(3n);
     expect(await moving.refusal()).toContain("was cut over at revision 2, and stays fenced");
     expect([await acceptsWrites(moving.source), await client.leases.list()]).toEqual([false, [id]]);
@@ -270,6 +276,28 @@ describe("a cutover", () => {
     await moving.expectMoved();
   });
 
+  it("that was suspended while another one finished does not send the clients back", async () => {
+    await using moving = await Moving.start("etcd", "litecd", oneKey);
+    await moving.follow();
+    let id = 0n;
+    const { exit, stderr } = await cutOverWith(moving, "before the fence", async () => {
+      await moving.cutOver();
+      ({ id } = await moving.destination.client.leases.grant(600));
+    });
+    expect([exit, stderr]).toEqual([1, expect.stringContaining("Another cutover has moved the cluster")]);
+    expect(await moving.destination.client.leases.list()).toContain(id);
+    expect(await acceptsWrites(moving.source)).toBe(false);
+  });
+
+  it("that is interrupted leaves the mirror running, which a second one does not replace", async () => {
+    await using moving = await Moving.start("litecd", "litecd", oneKey);
+    await moving.follow();
+    await cutOverWith(moving, "while it drains", (command) => command.child.kill("SIGINT") && command.exited);
+    expect((await ended(moving.mirror())).stderr).toContain("another mirror or cutover is running");
+    await moving.source.client.put("later", "1");
+    await expect.poll(() => moving.destination.client.count("later")).toBe(1);
+  });
+
   it("names the cluster that refuses a call", async () => {
     await using moving = await Moving.start("litecd", "litecd", enableAuth, asRoot);
     for (const [user, destUser, text] of [
@@ -301,8 +329,9 @@ describe("a cutover", () => {
     "from %s to %s is rolled back only on request, and after a restart has renewed the old leases",
     async (from, to) => {
       await using moving = await Moving.start(from, to, oneKey);
-      const lease = await moving.source.client.leases.grant(10);
+      const lease = await moving.source.client.leases.grant(from === "etcd" ? 6 : 10);
       await moving.source.client.put("held", "1", { lease });
+      const first = await moving.follow();
       await moving.cutOver();
       lease.release();
       await moving.destination.client.leases.attach(lease.id);
@@ -321,6 +350,7 @@ describe("a cutover", () => {
       expect((await ended(moving.mirror("--lift-fence"))).stderr).toContain("pass --yes");
       expect(await acceptsWrites(old)).toBe(false);
       await moving.follow("--lift-fence", "--yes");
+      expect((await ended(first)).exit, first.stderr).toBe(0);
       await moving.cutOver();
       await moving.expectMoved();
       expect(await old.client.get("held")).toMatchObject({ lease: lease.id });

@@ -3,6 +3,8 @@ import { execFile, spawn } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
+import { moveMetadata } from "../../../src/admin/transfer/fence-calls.js";
+import { isLockLease } from "../../../src/cli/transfer/revisions/moving-cluster.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../../src/server/testing/types.js";
@@ -202,8 +204,12 @@ export function acceptsWrites({ client }: End): Promise<boolean> {
 }
 
 async function describe(client: EtcdClient) {
-  const options = { target: "leader" } as const;
-  const ids = (await client.leases.list(options)).map(String).toSorted().map(BigInt);
+  const options = { target: "leader", metadata: moveMetadata } as const;
+  const ids = (await client.leases.list(options))
+    .filter((id) => !isLockLease(id))
+    .map(String)
+    .toSorted()
+    .map(BigInt);
   const leases = await Promise.all(ids.map(async (id) => `${id} ${(await client.leases.timeToLive(id))?.grantedTtl}`));
   const { hash, compactRevision, header } = await client.raw.maintenance.hashKV({}, options);
   return { hash, compactRevision, revision: header?.revision, leases };

@@ -62,8 +62,9 @@ describe("make-mirror --keep-revisions", () => {
     const { stdout, stderr } = await moving.cutOver();
     await moving.expectMoved();
     expect(stdout).toMatch(/^Cut over at revision \d+, after blocking writes for [\d.]+ s\. Only the destination/);
-    expect(stderr).toContain("stop the old cluster: it still serves stale reads");
-    expect([(await ended(mirror)).exit, mirror.stdout]).toEqual([0, expect.stringContaining("Handed over")]);
+    expect(stderr.includes("stop the old cluster: it still serves stale reads")).toBe(from !== "litecd");
+    if (from === "litecd") expect((await ended(mirror)).exit, mirror.stderr).toBe(0);
+    else await mirror.waitForOutput("Guarding it");
   });
 
   it("repeats the end of a large lease at a destination that omits leases as etcd 3.7 does", async () => {
@@ -235,9 +236,7 @@ describe("make-mirror --keep-revisions", () => {
   it("refuses the source as its destination", async () => {
     await using moving = await Moving.start("litecd", "litecd");
     moving.destination.address = moving.source.address;
-    expect((await ended(moving.mirror("--cut-over", "--yes"))).stderr).toContain(
-      "the destination is the source cluster",
-    );
+    expect((await ended(moving.mirror("--cut-over", "--yes"))).stderr).toContain("it is the same cluster");
   });
 });
 

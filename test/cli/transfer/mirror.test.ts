@@ -166,7 +166,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
   });
 
   it("fails if the copy of an active lease is missing or has a different TTL", async () => {
-    const leases = new LeaseMirror({ source, destination }, { withIdle: false });
+    const leases = new LeaseMirror({ source, destination }, Buffer.from("app/"));
     const [short, other] = [await source.leases.grant(3), await source.leases.grant(600)];
     await leases.grant([short.id]);
     await destination.leases.revoke(short.id);
@@ -210,7 +210,7 @@ it.each(serverTargets)(
     await root.auth.enable();
     await using source = createClient({ endpoints: member.endpoint, auth: { username: "app", password: "pw" } });
     const destination = server.client();
-    const leases = new LeaseMirror({ source, destination }, { withIdle: false });
+    const leases = new LeaseMirror({ source, destination }, Buffer.from("app/"));
     await leases.grant([own.id]);
     await leases.sync();
     expect(await destination.leases.list()).toEqual([own.id]);

@@ -84,6 +84,7 @@ const commands: Named<CommandBody> = {
   leaseCheckpoint: { leases: [{ id: 7n, remainingSeconds: 50n }], onlyInTerm: 3n },
   auth: { op: { $case: "enable", value: {} } },
   timeMark: { seconds: 1_800_000_000n },
+  moved: { alarmId: 7n, destination: "http://new:2379" },
   trustSet: { expectedVersion: 2n, document: "{}" },
 };
 

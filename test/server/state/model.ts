@@ -238,6 +238,7 @@ export class Model {
       case "timeMark":
       case "downgrade":
       case "trustSet":
+      case "moved":
       case "auth":
         throw new Error(`the model does not support ${body.$case}`);
     }

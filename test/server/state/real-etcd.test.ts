@@ -111,6 +111,7 @@ describe("a history applied to both litecd and a real etcd", () => {
       case "timeMark":
       case "downgrade":
       case "trustSet":
+      case "moved":
       case "auth":
         throw new Error(`unexpected command in the history: ${body.$case}`);
     }

@@ -94,6 +94,7 @@ describe("the method table", () => {
       "trust",
       "backup",
       "clients",
+      "move",
     ];
     const table = methodTable(Object.fromEntries(names.map((name) => [name, {}])) as never);
     const counts: Record<string, number> = {};
@@ -115,6 +116,7 @@ describe("the method table", () => {
       "litecdpb.Trust": 6,
       "litecdpb.Backup": 1,
       "litecdpb.Clients": 1,
+      "litecdpb.Move": 1,
     });
   });
 });

@@ -178,6 +178,7 @@ export function writeName(body: CommandBody): WriteName | undefined {
     case "timeMark":
     case "downgrade":
     case "trustSet":
+    case "moved":
     case "auth":
     case "memberAdd":
     case "memberRemove":

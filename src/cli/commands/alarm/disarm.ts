@@ -1,7 +1,7 @@
 /** `alarm disarm`: deactivates every alarm, one by one. */
 import * as Flags from "@oclif/core/flags";
 import type { AlarmMember } from "../../../../proto/gen/etcd/rpc.js";
-import { isMoved } from "../../../admin/transfer/fence.js";
+import { isFence, isMoved } from "../../../admin/transfer/fence.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 
@@ -24,7 +24,13 @@ export default class AlarmDisarm extends BaseCommand<typeof AlarmDisarm> {
         "the alarm fences a cluster whose data has moved, so clients could write to both clusters. If the new cluster is gone for good, pass --lift-fence.",
       );
     const alarms: AlarmMember[] = [];
-    for (const { memberID, alarm } of raised) {
+    if (raised.some(({ memberID }) => isFence(memberID))) {
+      const { Fence } = await import("../../../admin/transfer/fence-calls.js");
+      const fence = new Fence(session.raw, () => session.deadline());
+      await fence.dismissGuard();
+      alarms.push(...(await fence.lift(isFence)));
+    }
+    for (const { memberID, alarm } of raised.filter((one) => !isFence(one.memberID))) {
       const response = await maintenance.alarm({ action: actions.deactivate, memberID, alarm }, session.deadline());
       alarms.push(...response.alarms);
     }

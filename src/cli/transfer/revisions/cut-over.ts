@@ -3,6 +3,7 @@ import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorText } from "../../../admin/error-text.js";
 import { fenceId, giveUpAdvice, isMoved, movedId } from "../../../admin/transfer/fence.js";
+import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
 import { unlessAborted } from "../../../base/async/abort.js";
 import { abortOnInterrupt, reraiseSignal, terminationSignals } from "../../../base/signals.js";
 import { formatCount } from "../../../base/text/format-numbers.js";
@@ -11,11 +12,14 @@ import { ExitCode, Failure } from "../../failure.js";
 import { writeError } from "../../terminal/streams.js";
 import { type AuthPlan, planAuth } from "./cut-over-auth.js";
 import { moveErrorText, restartAdvice } from "./move-errors.js";
-import { type Move, NotACopy } from "./moving-cluster.js";
+import { guardLockId, type Move, mirrorLockId, NotACopy } from "./moving-cluster.js";
+import { isLocked } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
+import { checkSourceFence, guardReason, type SourceFence } from "./source-fence.js";
 
 export interface CutOverPlan {
   readonly skipsAuth: boolean;
+  readonly trustsClients: boolean;
   readonly isDryRun: boolean;
   /** Throws unless the user agrees. */
   readonly confirm: (prompt: string) => Promise<void>;
@@ -28,6 +32,13 @@ const roundMsMax = 5_000;
 const slowRoundsMax = 3;
 const stallMsMax = 30_000;
 const pauseReportMs = 6_000;
+const guardWaitMsMax = 10_000;
+
+interface Result {
+  readonly revision: bigint;
+  /** For how long writes were blocked. */
+  readonly pauseMs: number;
+}
 
 class Disarmed extends Failure {
   constructor() {
@@ -41,6 +52,8 @@ export class CutOver {
   private readonly fence = fenceId(randomInt(1, 2 ** 32));
   /** The furthest state to which this run may have brought the source. */
   private stage: "open" | "fenced" | "moved" = "open";
+  /** Whether this process mirrors, because no other does. */
+  private mirrors = false;
   private raising: Promise<void> | undefined;
   private pauseReports: NodeJS.Timeout | undefined;
   private readonly ended = new AbortController();
@@ -50,11 +63,11 @@ export class CutOver {
     this.mirror = mirror;
   }
 
-  /** `fences` are those that the source has already. After a signal, cleans up and then ends the process with that signal. */
-  async run(plan: CutOverPlan, fences: readonly bigint[]): Promise<void> {
+  /** `alarms` are those that the source has already. After a signal, cleans up and then ends the process with that signal. */
+  async run(plan: CutOverPlan, alarms: Alarms): Promise<void> {
     const signal = abortOnInterrupt([...terminationSignals, "SIGHUP"]);
     try {
-      await this.runUntil(signal, plan, fences);
+      await this.runUntil(signal, plan, alarms);
     } catch (error) {
       if (!signal.aborted) throw error;
       // After SIGHUP, the terminal is gone.
@@ -63,30 +76,49 @@ export class CutOver {
     }
   }
 
-  private async runUntil(signal: AbortSignal, plan: CutOverPlan, fences: readonly bigint[]): Promise<void> {
+  private async runUntil(signal: AbortSignal, plan: CutOverPlan, alarms: Alarms): Promise<void> {
     const step = <T>(work: Promise<T>): Promise<T> =>
       unlessAborted(work, signal, () => new Failure(ExitCode.Error, "the cutover was interrupted"));
+    const { fences } = alarms;
     if (fences.some(isMoved)) return await step(this.repeatReport(fences));
     let auth: AuthPlan | undefined;
+    let kind: SourceFence;
     try {
       await step(this.mirror.prepare());
       // This step deletes its snapshots when it is interrupted.
       auth = plan.skipsAuth ? undefined : await planAuth(this.move, signal);
+      kind = await step(checkSourceFence(this.move.source, alarms, plan.trustsClients));
+      await step(this.findMirror(kind));
     } catch (error) {
       throw fences.length === 0 ? error : this.stillFenced(error, "an earlier cutover fenced it");
     }
-    await step(this.printPlan(auth));
+    await step(this.printPlan(auth, kind));
     if (plan.isDryRun) return;
     await plan.confirm("Cut over");
     // A mirror that is running keeps the destination's leases alive if one of these steps fails.
     for (const { run } of auth?.steps ?? []) await step(run());
-    const pauseMs = await step(this.withMirror(auth)).catch(async (error: unknown) => {
+    const { revision, pauseMs } = await step(this.withMirror(auth, kind)).catch(async (error: unknown) => {
       throw await this.recover(error, fences);
     });
-    await this.report(this.mirror.revision, `, after blocking writes for ${(pauseMs / 1_000).toFixed(1)} s`);
+    await this.report(revision, `, after blocking writes for ${(pauseMs / 1_000).toFixed(1)} s`);
   }
 
-  private async printPlan(auth: AuthPlan | undefined): Promise<void> {
+  /** Decides whether this process must mirror. Throws Failure if it must, but the source needs a guard. */
+  private async findMirror(kind: SourceFence): Promise<void> {
+    this.mirrors = !(await isLocked(this.move.destination, mirrorLockId));
+    await this.checkGuardable(kind);
+  }
+
+  private async checkGuardable(kind: SourceFence): Promise<void> {
+    const reason = this.mirrors ? await guardReason(this.move.source, kind) : undefined;
+    if (reason !== undefined)
+      throw new Failure(
+        ExitCode.Error,
+        `${reason}, so a mirror must stay as its guard: start this command without --cut-over in another terminal, and leave it running`,
+      );
+  }
+
+  private async printPlan(auth: AuthPlan | undefined, { isFragile }: SourceFence): Promise<void> {
     const { source, destination } = this.move;
     const [here, there] = await Promise.all([source.header(), destination.header()]);
     const lag = formatCount(Math.max(0, Number((here?.revision ?? 0n) - (there?.revision ?? 0n))), "revision");
@@ -96,34 +128,27 @@ export class CutOver {
         ? ["leave the destination's users, roles and passwords as they are"]
         : auth.steps.map(({ text }) => `${text} at the destination`)
       ).map((text) => `- ${text}`),
-      "- take over from a running mirror, and catch up",
-      `- block all writes to ${source.session.endpoints.join(",")} for good`,
+      this.mirrors ? "- catch up" : "- wait for the running mirror to catch up",
+      `- block all writes to ${source.session.endpoints.join(",")} for good${isFragile ? ", with a NOSPACE and a CORRUPT alarm" : ""}`,
       `- copy the last revisions and leases to ${destination.session.endpoints.join(",")}, and compare the clusters`,
     ];
-    if (here?.clusterId === there?.clusterId)
-      lines.push(
-        "Warning: both clusters have the same ID, so a client such as Patroni may reject the destination's lower Raft term. Restore it with another --initial-cluster-token.",
-      );
     for (const line of lines) await writeError(line);
   }
 
-  /** Returns for how many milliseconds writes were blocked. */
-  private async withMirror(auth: AuthPlan | undefined): Promise<number> {
+  private async withMirror(auth: AuthPlan | undefined, kind: SourceFence): Promise<Result> {
     const { mirror } = this;
-    await mirror.takeOver();
-    const replaced = mirror.run().then(() => {
-      throw new Failure(ExitCode.Error, "another mirror or cutover has taken over");
-    });
-    const pauseMs = await Promise.race([replaced, this.catchUp().then(() => this.fenceAndCompare(auth))]);
+    if (this.mirrors) await mirror.claim();
+    const work = this.catchUp().then(() => this.fenceAndCompare(auth, kind));
+    const result = await (this.mirrors ? Promise.race([work, mirror.run().then(() => work)]) : work);
     clearInterval(this.pauseReports);
     await mirror.stop();
-    return pauseMs;
+    return result;
   }
 
   private async catchUp(): Promise<void> {
     const { mirror } = this;
     await this.reach(await this.move.source.revision());
-    await mirror.exclusively(() => mirror.leases.settle("all"));
+    await this.settleLeases("before the fence");
     for (let [bestMs, slowRounds] = [Infinity, 0]; ; ) {
       const startedMs = performance.now();
       const revision = await this.move.source.revision();
@@ -139,23 +164,51 @@ export class CutOver {
     }
   }
 
-  private async fenceAndCompare(auth: AuthPlan | undefined): Promise<number> {
+  private async fenceAndCompare(auth: AuthPlan | undefined, kind: SourceFence): Promise<Result> {
     const { mirror } = this;
-    const { source } = this.move;
-    mirror.handsOver = false;
-    const moved = movedId((await this.move.destination.header())?.clusterId ?? 0n);
+    const { source, destination } = this.move;
+    const moved = movedId((await destination.header())?.clusterId ?? 0n);
+    // The mirror may have ended while the user read the plan.
+    if (!this.mirrors && !(await isLocked(destination, mirrorLockId)))
+      throw new Failure(ExitCode.Error, "the mirror has ended");
     const startedMs = performance.now();
     this.pauseReports = setInterval(() => this.reportPause(startedMs), pauseReportMs).unref();
-    await this.raise("fenced", this.fence);
+    await this.raise("fenced", () => source.fence.raise(this.fence, kind.isFragile));
     const revision = await source.revision();
     await this.reach(revision);
-    await mirror.exclusively(() => mirror.leases.settle("new"));
+    await this.settleLeases("under the fence");
+    await this.checkGuardable(kind);
     if ((await mirror.check.latest()) !== revision) throw new Disarmed();
     await auth?.checkUnchanged();
-    await mirror.exclusively(() => mirror.copyCompaction());
-    await this.raise("moved", moved);
+    await mirror.exclusively(() => mirror.copyCompaction(revision));
+    await this.raise("moved", () =>
+      kind.seals
+        ? source.fence.seal(moved, destination.session.endpoints.join(","))
+        : source.fence.raise(moved, kind.isFragile),
+    );
+    if (!this.mirrors && !kind.seals) await this.awaitGuard();
     if ((await source.revision()) !== revision) throw new Disarmed();
-    return performance.now() - startedMs;
+    return { revision, pauseMs: performance.now() - startedMs };
+  }
+
+  private settleLeases(when: "before the fence" | "under the fence"): Promise<void> {
+    const { leases } = this.mirror;
+    return this.mirror.exclusively(async () => {
+      await leases.adopt();
+      // If another run has finished meanwhile, some of these leases belong to clients that have moved.
+      if ((await this.move.source.fence.alarms()).fences.some(isMoved))
+        throw new Failure(ExitCode.Error, "another cutover has finished first");
+      await leases.settle(when);
+    });
+  }
+
+  private async awaitGuard(): Promise<void> {
+    const { destination } = this.move;
+    for (const endMs = performance.now() + guardWaitMsMax; performance.now() < endMs; await delay(10)) {
+      const { grantedTTL } = await destination.raw.lease.leaseTimeToLive({ ID: guardLockId }, destination.call());
+      if (grantedTTL > 0n) return;
+    }
+    throw new Failure(ExitCode.Error, "the mirror has not begun to guard the source");
   }
 
   private reportPause(startedMs: number): void {
@@ -164,21 +217,23 @@ export class CutOver {
     void writeError(`Writes have been blocked for ${seconds} s${why}`).catch(() => {});
   }
 
-  private async raise(stage: "fenced" | "moved", id: bigint): Promise<void> {
+  private async raise(stage: "fenced" | "moved", call: () => Promise<void>): Promise<void> {
     this.ended.signal.throwIfAborted();
     this.stage = stage;
-    this.raising = this.move.source.setFence(id, "ACTIVATE");
+    this.raising = call();
     await this.raising;
   }
 
   /** Waits until the destination has the revision. */
   private async reach(revision: bigint): Promise<void> {
-    for (let [seen, sinceMs] = [0n, 0]; this.mirror.revision < revision; ) {
-      if (this.mirror.revision > seen) [seen, sinceMs] = [this.mirror.revision, performance.now()];
+    for (let [seen, sinceMs] = [0n, 0]; ; ) {
+      const reached = this.mirrors ? this.mirror.revision : await this.move.destination.revision();
+      if (reached >= revision) return;
+      if (reached > seen) [seen, sinceMs] = [reached, performance.now()];
       if (performance.now() - sinceMs > stallMsMax)
         throw new Failure(
           ExitCode.Error,
-          `the mirror has been at revision ${seen} for ${stallMsMax / 1_000} s: check both clusters with 'litectl doctor'`,
+          `the mirror has been at revision ${seen} for ${stallMsMax / 1_000} s: check that it is running, and both clusters with 'litectl doctor'`,
         );
       await delay(5, undefined, { signal: this.ended.signal });
     }
@@ -196,13 +251,31 @@ export class CutOver {
         failure,
         failure instanceof Disarmed
           ? "The source is fenced again, but the destination may lack that write. Run 'litectl alarm disarm --lift-fence' at the source, and then cut over again."
-          : "The clusters are equal, and the source stays fenced. Run the cutover again.",
+          : `The clusters are equal, and the source stays fenced. ${this.mirrors ? "Run the cutover again." : "Start the mirror if it has ended, and run the cutover again."}`,
+      );
+    // This process may have been suspended while another cutover ran.
+    const others = await new Fence(this.move.source.raw, () => this.move.source.call({ timeoutMs: 5_000 }))
+      .alarms()
+      .then(
+        ({ fences }) => fences.filter((id) => id !== this.fence),
+        () => undefined,
+      );
+    if (others?.some(isMoved))
+      return this.withAdvice(
+        failure,
+        "Another cutover has moved the cluster, so the source stays fenced. Run the cutover again for its result.",
       );
     if (earlier.length > 0) return this.stillFenced(failure, "an earlier cutover fenced it");
     if (this.stage === "fenced") {
       const problem = await this.lift();
       if (problem !== undefined) return this.stillFenced(failure, problem);
     }
+    if (others === undefined)
+      return this.withAdvice(
+        failure,
+        "This run has left no fence. Run 'litectl alarm list' at the source to see whether it is open.",
+      );
+    if (others.length > 0) return this.stillFenced(failure, "another cutover has fenced it");
     const restart = failure instanceof NotACopy ? "" : ` ${restartAdvice}`;
     return this.withAdvice(
       failure,
@@ -221,10 +294,12 @@ export class CutOver {
         ? "the destination has a write of its own"
         : `the destination could not be checked for writes of its own (${errorText(error)})`;
     }
-    return source.setFence(this.fence, "DEACTIVATE").then(
-      () => undefined,
-      (error: unknown) => `the fence could not be lifted (${errorText(error)})`,
-    );
+    return source.fence
+      .lift((id) => id === this.fence)
+      .then(
+        () => undefined,
+        (error: unknown) => `the fence could not be lifted (${errorText(error)})`,
+      );
   }
 
   private stillFenced(error: unknown, why: string): Failure {
@@ -251,18 +326,24 @@ export class CutOver {
     });
     if (!isEqual)
       throw refusal("The destination has compacted that revision, so the clusters cannot be compared again.");
+    const { source, destination } = this.move;
+    const needsGuard = !(await source.fence.isSealed()) && (await source.leases()).length > 0;
+    if (needsGuard && !(await isLocked(destination, guardLockId)))
+      throw refusal("It still renews leases: start the mirror, which then guards it, and run the cutover again.");
     await this.report(revision, " in an earlier run");
   }
 
   private async report(revision: bigint, how: string): Promise<void> {
+    const { source } = this.move;
+    // A holder trusts its last renewal at the source for a full TTL.
+    const ttl = await this.mirror.leases.renew(await source.leases());
+    const isSealed = await source.fence.isSealed();
     const message = `Cut over at revision ${revision}${how}. Only the destination accepts writes.`;
-    await this.move.source.session.print({ kind: "summary", message, counts: { revision } });
-    const ttl = await this.mirror.leases.shortestTtl();
+    await source.session.print({ kind: "summary", message, counts: { revision } });
     const hurry =
-      ttl === undefined
-        ? ""
-        : ` Their leases are no longer renewed; the first expires in about ${Math.floor((2 * ttl) / 3)} s.`;
+      ttl === Infinity || !isSealed ? "" : ` Their leases are no longer renewed; the first expires in ${ttl} s.`;
     await writeError(`Point the clients at the destination now.${hurry}`);
-    await writeError("Then stop the old cluster: it still serves stale reads, and its watches stay silent.");
+    if (!isSealed)
+      await writeError("Then stop the old cluster: it still serves stale reads, and its watches stay silent.");
   }
 }

@@ -1,6 +1,6 @@
 /** `make-mirror --keep-revisions`: checks the state of both clusters, and then follows the source or cuts over. */
 import { AlarmType } from "../../../../proto/gen/etcd/rpc.js";
-import { explainFence, isMoved, movedId } from "../../../admin/transfer/fence.js";
+import { fenceId, isFence, isMoved, movedId } from "../../../admin/transfer/fence.js";
 import { sleep } from "../../../base/async/abort.js";
 import { formatCount, hexId } from "../../../base/text/format-numbers.js";
 import { isEtcdError } from "../../../client/index.js";
@@ -10,12 +10,12 @@ import { ProgressLine } from "../../terminal/progress-line.js";
 import { canPrompt, requireConfirmation } from "../../terminal/prompts.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 import { forEach } from "../mirror-leases.js";
-import { isSameCluster } from "../mirror-loop-check.js";
 import { CutOver } from "./cut-over.js";
+import { Guard } from "./guard.js";
 import { LagMeter } from "./lag-meter.js";
 import { describeSilence, moveErrorText, restartAdvice } from "./move-errors.js";
-import { isTransient, type Move, MovingCluster } from "./moving-cluster.js";
-import { isLockLease, isMirroredTo } from "./replay-lock.js";
+import { isTransient, type Move, MovingCluster, mirrorLockId } from "./moving-cluster.js";
+import { isLocked } from "./replay-lock.js";
 import { RevisionMirror } from "./revision-mirror.js";
 
 export interface MovePlan {
@@ -23,11 +23,14 @@ export interface MovePlan {
   readonly cutsOver: boolean;
   readonly liftsFence: boolean;
   readonly skipsAuth: boolean;
+  readonly trustsClients: boolean;
   readonly isDryRun: boolean;
   readonly isConfirmed: boolean;
 }
 
 const sampleMs = 1_000;
+/** A cutover waits for the mirror to notice its end. */
+const alarmsMs = 200;
 /** Interval between the lines on stdout. A terminal shows the lag continuously instead. */
 const lineMs = 10_000;
 
@@ -46,7 +49,7 @@ async function run(move: Move, plan: MovePlan): Promise<void> {
       throw badArguments("nothing was changed: pass --yes to go ahead without a terminal");
     await requireConfirmation({ description, isConfirmed: plan.isConfirmed });
   };
-  const [here, there] = await Promise.all([move.source.alarms(), move.destination.alarms()]);
+  const [here, there] = await Promise.all([move.source.fence.alarms(), move.destination.fence.alarms()]);
   // A source that is out of space is a good reason to move.
   const [alarm] = [...there.others, ...here.others.filter((one) => one.alarm === AlarmType.CORRUPT)];
   if (alarm !== undefined) {
@@ -56,10 +59,13 @@ async function run(move: Move, plan: MovePlan): Promise<void> {
       `the ${there.others.length > 0 ? "destination" : "source"} has a ${kind} alarm: run 'litectl doctor' there`,
     );
   }
-  const fence = explainFence(here.fences);
-  if (fence !== undefined && !plan.cutsOver)
-    throw new Failure(ExitCode.Error, `the source accepts no writes to mirror. ${fence.what}. ${fence.help}`);
-  if (fence === undefined && (await isMirroredTo(move.source)))
+  const [from, to] = await Promise.all([move.source.header(), move.destination.header()]);
+  // Clients such as Patroni would reject the lower Raft term, and a guard could not tell the clusters apart.
+  if (from?.clusterId === to?.clusterId)
+    throw badArguments(
+      "the destination has the source's cluster ID: it is the same cluster, or must be restored with another --initial-cluster-token",
+    );
+  if (here.fences.length === 0 && (await isLocked(move.source, mirrorLockId)))
     throw new Failure(
       ExitCode.Error,
       "the source is the destination of a running mirror: check whether the addresses are swapped",
@@ -71,26 +77,54 @@ async function run(move: Move, plan: MovePlan): Promise<void> {
         ExitCode.Error,
         "the destination is fenced by a cutover. To prepare a rollback, cut its clients off, restart it, and run the mirror with --lift-fence and without --cut-over.",
       );
-    if (there.fences.some(isMoved) && !there.fences.includes(movedId((await move.source.header())?.clusterId ?? 0n)))
+    if (there.fences.some(isMoved) && !there.fences.includes(movedId(from?.clusterId ?? 0n)))
       throw new Failure(
         ExitCode.Error,
         "the destination's data has moved to another cluster than this source, so its fence stays. For details, run 'litectl doctor' there.",
       );
-    await checkLeasesAlive(move.destination);
-    await mirror.prepare();
-    await confirm("Lift the destination's fence, so that any client that can still reach it can write to it");
-    for (const id of there.fences) await move.destination.setFence(id, "DEACTIVATE");
-  } else if (await isSameCluster({ source: move.source.session, destination: move.destination.session }))
-    throw badArguments("the destination is the source cluster");
-  else if (!plan.cutsOver && !plan.isConfirmed && (await looksSwapped(move))) {
+    await liftFence(move.destination, mirror, confirm);
+  } else if (!plan.cutsOver && !plan.isConfirmed && here.fences.length === 0 && (await looksSwapped(move))) {
     await mirror.prepare();
     await writeError(
       "Warning: the source looks like a restored copy of the destination, so the addresses may be swapped",
     );
     await confirm(`Mirror to ${move.destination.session.endpoints.join(",")}`);
   }
-  if (plan.cutsOver) await new CutOver(move, mirror).run({ ...plan, confirm }, here.fences);
-  else await follow(move, mirror);
+  if (plan.cutsOver) await new CutOver(move, mirror).run({ ...plan, confirm }, here);
+  else await guard(move, mirror, here.fences.find(isMoved) ?? (await follow(move, mirror)));
+}
+
+async function liftFence(
+  old: MovingCluster,
+  mirror: RevisionMirror,
+  confirm: (text: string) => Promise<void>,
+): Promise<void> {
+  const isSealed = await old.fence.isSealed();
+  await checkLeasesAlive(old);
+  await (isSealed ? mirror.check.latest() : mirror.prepare());
+  await confirm("Lift the destination's fence, so that any client that can still reach it can write to it");
+  await old.fence.dismissGuard();
+  await checkLeasesAlive(old);
+  if (isSealed) {
+    // Leases can be renewed only without the seal, and must not expire until they are.
+    await old.fence.raise(fenceId(1), false);
+    await old.fence.lift(isMoved);
+    await mirror.prepare();
+  }
+  await old.fence.lift(isFence);
+}
+
+/** Does what is left for the mirror once the source has the alarm `moved`. */
+async function guard(move: Move, mirror: RevisionMirror, moved: bigint): Promise<void> {
+  const { source, destination } = move;
+  if (moved !== movedId((await destination.header())?.clusterId ?? 0n))
+    throw new Failure(
+      ExitCode.Error,
+      "the source is fenced, because its data has moved to another cluster than this destination",
+    );
+  if (!(await source.fence.isSealed())) return await new Guard(move, mirror, moved).run();
+  await mirror.leases.renew(await source.leases());
+  await writeOut(`The source has moved at revision ${await source.revision()}, and needs no guard.\n`);
 }
 
 /**
@@ -109,33 +143,42 @@ async function looksSwapped({ source, destination }: Move): Promise<boolean> {
 
 /** A lease that fell due under the fence cannot be renewed, and its keys would be deleted as soon as the fence is lifted. */
 async function checkLeasesAlive(cluster: MovingCluster): Promise<void> {
-  await forEach(
-    (await cluster.leases()).filter((id) => !isLockLease(id)),
-    async (ID) => {
-      if ((await cluster.raw.lease.leaseTimeToLive({ ID }, cluster.call())).TTL > 0n) return;
-      const advice =
-        "restart all its members, which gives every lease its full TTL, and run this command again at once";
-      throw new Failure(ExitCode.Error, `lease ${hexId(ID)} has run out at the fenced destination: ${advice}`);
-    },
-  );
+  await forEach(await cluster.leases(), async (ID) => {
+    if ((await cluster.raw.lease.leaseTimeToLive({ ID }, cluster.call())).TTL > 0n) return;
+    const advice = "restart all its members, which gives every lease its full TTL, and run this command again at once";
+    throw new Failure(ExitCode.Error, `lease ${hexId(ID)} has run out at the fenced destination: ${advice}`);
+  });
 }
 
-async function follow(move: Move, mirror: RevisionMirror): Promise<void> {
+/** Mirrors until a cutover has marked the source as moved. Returns the member ID of that alarm. */
+async function follow(move: Move, mirror: RevisionMirror): Promise<bigint> {
   const ending = new AbortController();
+  const findMoved = async (): Promise<bigint | undefined> => (await move.source.fence.alarms()).fences.find(isMoved);
+  const untilMoved = async (): Promise<bigint | undefined> => {
+    for (; !ending.signal.aborted; await sleep(alarmsMs, ending.signal)) {
+      const moved = await findMoved().catch((error: unknown) => {
+        if (!isTransient(error)) throw error;
+      });
+      if (moved !== undefined) return moved;
+    }
+    return undefined;
+  };
   try {
     await ProgressLine.during(
       () => "comparing the clusters",
-      () => mirror.prepare().then(() => mirror.takeOver()),
+      () => mirror.prepare().then(() => mirror.claim()),
     );
     await writeOut(`Mirroring from revision ${mirror.revision}\n`);
-    await Promise.race([mirror.run(), showLag(move, mirror, ending.signal)]).catch((error: unknown) => {
-      throw isEtcdError(error) ? new Failure(ExitCode.Error, `${moveErrorText(error, move)}\n${restartAdvice}`) : error;
-    });
+    return (await Promise.race([untilMoved(), mirror.run(), showLag(move, mirror, ending.signal)])) as bigint;
+  } catch (error) {
+    // Clients may have written to the destination before this process saw the end of the cutover.
+    const moved = await findMoved().catch(() => undefined);
+    if (moved !== undefined) return moved;
+    throw isEtcdError(error) ? new Failure(ExitCode.Error, `${moveErrorText(error, move)}\n${restartAdvice}`) : error;
   } finally {
     ending.abort();
     await mirror.stop();
   }
-  await writeOut(`Handed over to another mirror or cutover at revision ${mirror.revision}\n`);
 }
 
 async function showLag({ source }: Move, mirror: RevisionMirror, signal: AbortSignal): Promise<void> {

@@ -5,7 +5,7 @@ import { isEtcdError } from "../../../client/index.js";
 import { asFailure, ExitCode, Failure } from "../../failure.js";
 import type { Move } from "./moving-cluster.js";
 
-export const restartAdvice = "Start the mirror again at once, or the destination's leases expire.";
+export const restartAdvice = "If no mirror is running, start one at once, or the destination's leases expire.";
 
 /** Describes an error of a call to `side`. */
 function sideErrorText(error: unknown, side: keyof Move): string {

@@ -1,11 +1,11 @@
 /** The calls that a move makes to either cluster. They go to the leader, so that pipelined writes arrive in order. */
-import type { AlarmMember, ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
-import { AlarmRequest_AlarmAction, AlarmType } from "../../../../proto/gen/etcd/rpc.js";
+import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
-import { isFence } from "../../../admin/transfer/fence.js";
+import { Fence, moveMetadata } from "../../../admin/transfer/fence-calls.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
+import { atCurrentMember } from "../mirror-leases.js";
 
 export interface Move {
   readonly source: MovingCluster;
@@ -14,20 +14,35 @@ export interface Move {
 
 /** The lowest key. As a range end, it means that the range has no end. */
 export const firstKey: Uint8Array = Uint8Array.of(0);
-const readsMax = 8;
+
+/** The IDs of the leases that serve as locks. */
+export const mirrorLockId = 0x7e9ce000_00000001n;
+export const guardLockId = 0x7e9ce000_00000002n;
+
+export function isLockLease(id: bigint): boolean {
+  return id === mirrorLockId || id === guardLockId;
+}
 
 export class MovingCluster {
   readonly session: Session;
   readonly raw: RawClient;
+  readonly fence: Fence;
   private compacted = 1n;
 
   constructor(session: Session) {
     this.session = session;
     this.raw = session.raw;
+    this.fence = new Fence(this.raw, () => this.call());
   }
 
   call(options: CallOptions = {}): CallOptions {
-    return { ...this.session.longDeadline(), target: "leader", requireLeader: true, ...options };
+    return {
+      ...this.session.longDeadline(),
+      target: "leader",
+      requireLeader: true,
+      metadata: moveMetadata,
+      ...options,
+    };
   }
 
   /** Reads the header with a linearizable read. */
@@ -55,29 +70,11 @@ export class MovingCluster {
     return low;
   }
 
-  /** Lists the leases. etcd responds from a member's own state, so only a member that has just served a linearizable read counts. */
+  /** Lists the leases, without the locks of a move. */
   async leases(): Promise<readonly bigint[]> {
-    const current = new Set<bigint | undefined>();
-    for (let reads = 1; reads <= readsMax; reads++) {
-      for (let done = 0; done < reads; done++) current.add((await this.header())?.memberId);
-      const { header, leases } = await this.raw.lease.leaseLeases({}, this.call());
-      if (current.has(header?.memberId)) return leases.map(({ ID }) => ID);
-    }
-    throw new Failure(
-      ExitCode.Error,
-      "cannot list the leases, because every call reaches another member: give the leader's address",
-    );
-  }
-
-  async alarms(): Promise<{ readonly fences: readonly bigint[]; readonly others: readonly AlarmMember[] }> {
-    const { alarms } = await this.raw.maintenance.alarm({}, this.call({ retry: "idempotent" }));
-    const fences = alarms.filter(({ alarm, memberID }) => alarm === AlarmType.CORRUPT && isFence(memberID));
-    return { fences: fences.map(({ memberID }) => memberID), others: alarms.filter((one) => !fences.includes(one)) };
-  }
-
-  async setFence(memberID: bigint, action: "ACTIVATE" | "DEACTIVATE"): Promise<void> {
-    const request = { action: AlarmRequest_AlarmAction[action], alarm: AlarmType.CORRUPT, memberID };
-    await this.raw.maintenance.alarm(request, this.call({ retry: "idempotent", requireLeader: false }));
+    const list = () => this.raw.lease.leaseLeases({}, this.call());
+    const { leases } = await atCurrentMember(this.session.client, list, this.call());
+    return leases.map(({ ID }) => ID).filter((id) => !isLockLease(id));
   }
 }
 

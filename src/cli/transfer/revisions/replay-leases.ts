@@ -8,7 +8,6 @@ import { ExitCode, Failure } from "../../failure.js";
 import { forEach, LeaseMirror } from "../mirror-leases.js";
 import { retryUntilDone } from "../mirror-writer.js";
 import type { Move } from "./moving-cluster.js";
-import { isLockLease } from "./replay-lock.js";
 
 /** The TTL for a lease that had already ended at the source when its first key arrived. */
 const placeholderTtl = 86_399;
@@ -21,20 +20,42 @@ export class ReplayLeases extends LeaseMirror {
   private readonly unseen = new Set<bigint>();
 
   constructor(move: Move) {
-    super({ source: move.source.session.client, destination: move.destination.session.client }, { withIdle: true });
+    super({ source: move.source.session.client, destination: move.destination.session.client }, new Uint8Array());
     this.move = move;
   }
 
-  /** The shortest TTL of the copies in seconds, or undefined if there are none. */
-  async shortestTtl(): Promise<number | undefined> {
-    const ttls = (await Promise.all(this.copies.values())).map((copy) => copy?.ttl ?? Infinity);
-    const shortest = ttls.reduce((one, other) => Math.min(one, other), Infinity);
-    return shortest === Infinity ? undefined : shortest;
+  /** Gives these copies their full TTL. Returns the shortest TTL in seconds, which is Infinity if no copy exists. */
+  async renew(ids: readonly bigint[]): Promise<number> {
+    let shortest = Infinity;
+    await forEach(ids, async (id) => {
+      const copy = await ignoreError(this.destination.leases.attach(id, this.move.destination.call()), "LeaseNotFound");
+      copy?.release();
+      shortest = Math.min(shortest, copy?.ttl ?? Infinity);
+    });
+    return shortest;
+  }
+
+  /** Starts or stops renewing a copy. Returns whether it is being renewed. */
+  async keep(id: bigint, isWanted: boolean): Promise<boolean> {
+    const copy = await this.copies.get(id)?.catch(() => undefined);
+    if (isWanted) return (copy ?? (await this.findAgain(id))) !== undefined;
+    this.copies.delete(id);
+    copy?.release();
+    return false;
+  }
+
+  /** Renews exactly these copies, as far as they exist. */
+  async keepOnly(ids: readonly bigint[]): Promise<void> {
+    const wanted = new Set(ids);
+    await forEach(
+      [...new Set([...ids, ...this.copies.keys()])],
+      async (id) => void (await this.keep(id, wanted.has(id))),
+    );
   }
 
   /** Starts renewing exactly the leases that the destination has. */
   async adopt(): Promise<void> {
-    const existing = new Set((await this.move.destination.leases()).filter((id) => !isLockLease(id)));
+    const existing = new Set(await this.move.destination.leases());
     for (const [id, found] of this.copies) {
       const copy = await found;
       if (copy !== undefined && existing.delete(id)) continue;
@@ -54,15 +75,17 @@ export class ReplayLeases extends LeaseMirror {
 
   /** Copies new leases and revokes ended ones. Must not run during a write. */
   override async sync(): Promise<void> {
-    await this.reconcile();
+    await this.reconcile(true);
   }
 
-  /** Like `sync`, but throws Failure for a lease that cannot get its TTL. With "all", looks up every TTL again. */
-  async settle(which: "all" | "new"): Promise<void> {
-    if (which === "all") this.matching.clear();
-    await this.adopt();
-    this.unseen.clear();
-    const [id] = await this.reconcile();
+  /**
+   * Like `sync` after `adopt`, but throws Failure for a lease that cannot get its TTL. Before the fence, it looks up every TTL, and revokes
+   * nothing, because a mirror in another process may be about to attach a key.
+   */
+  async settle(when: "before the fence" | "under the fence"): Promise<void> {
+    if (when === "before the fence") this.matching.clear();
+    else this.unseen.clear();
+    const [id] = await this.reconcile(when === "under the fence");
     if (id === undefined) return;
     const problem = `lease ${hexId(id)} was granted again with another TTL, and already has keys at the destination`;
     throw new Failure(
@@ -72,8 +95,8 @@ export class ReplayLeases extends LeaseMirror {
   }
 
   /** Returns the leases that have keys and the wrong TTL. */
-  private async reconcile(): Promise<readonly bigint[]> {
-    const alive = new Set((await this.move.source.leases()).filter((id) => !isLockLease(id)));
+  private async reconcile(revokes: boolean): Promise<readonly bigint[]> {
+    const alive = new Set(await this.move.source.leases());
     const wrong: bigint[] = [];
     await forEach([...this.copies.keys()], async (id) => {
       if (alive.has(id)) this.unseen.delete(id);
@@ -86,8 +109,8 @@ export class ReplayLeases extends LeaseMirror {
         { ID: id, keys: true },
         this.move.destination.call(),
       );
-      if (keys.length === 0) await this.revoke(id, copy);
-      else if (ttl !== undefined) wrong.push(id);
+      if (keys.length === 0 && revokes) await this.revoke(id, copy);
+      if (keys.length > 0 && ttl !== undefined) wrong.push(id);
     });
     await forEach(
       [...alive].filter((id) => !this.copies.has(id)),

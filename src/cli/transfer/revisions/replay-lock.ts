@@ -1,27 +1,19 @@
-/**
- * Lets only one mirror write to a destination. The lock is a lease with a fixed ID, because a key would use up a revision. A second lease
- * asks the holder to hand over, so that a cutover can replace a running mirror.
- */
+/** Lets only one mirror write to a destination, and shows that a guard runs. Each lock is a lease with a fixed ID, because a key would use up a revision. */
 import { setTimeout as delay } from "node:timers/promises";
 import { ignoreError } from "../../../admin/ignore-error.js";
 import type { Lease } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
-import type { MovingCluster } from "./moving-cluster.js";
+import { type MovingCluster, mirrorLockId } from "./moving-cluster.js";
 
-const [lockId, requestId] = [0x7e9ce000_00000001n, 0x7e9ce000_00000002n];
 const ttlSeconds = 5;
 const pollMs = 100;
 /** Long enough for the lock of a killed mirror to expire, even if an election extends it. */
 const pollsMax = 200;
 
-export function isLockLease(id: bigint): boolean {
-  return id === lockId || id === requestId;
-}
-
-/** Whether a mirror writes to the cluster. The lock of a killed mirror is not renewed, so this waits until it is renewed or expires. */
-export async function isMirroredTo(cluster: MovingCluster): Promise<boolean> {
+/** Whether a process holds the lock. The lock of a killed process is not renewed, so this waits until it is renewed or expires. */
+export async function isLocked(cluster: MovingCluster, ID: bigint): Promise<boolean> {
   for (let [polls, before] = [0, 2n ** 63n]; polls < pollsMax; polls++) {
-    const { TTL, grantedTTL } = await cluster.raw.lease.leaseTimeToLive({ ID: lockId }, cluster.call());
+    const { TTL, grantedTTL } = await cluster.raw.lease.leaseTimeToLive({ ID }, cluster.call());
     if (grantedTTL === 0n || TTL > before) return grantedTTL > 0n;
     before = TTL;
     await delay(pollMs);
@@ -31,61 +23,54 @@ export async function isMirroredTo(cluster: MovingCluster): Promise<boolean> {
 
 export class ReplayLock {
   private readonly destination: MovingCluster;
+  private readonly id: bigint;
   private lease: Lease | undefined;
 
-  constructor(destination: MovingCluster) {
+  constructor(destination: MovingCluster, id: bigint) {
     this.destination = destination;
+    this.id = id;
   }
 
   get isHeld(): boolean {
     return this.lease?.state === "held";
   }
 
-  async takeOver(): Promise<void> {
-    this.lease = await this.tryGrant(lockId);
-    if (this.lease !== undefined) return;
-    const request = await this.grant(requestId);
-    try {
-      this.lease = await this.grant(lockId);
-    } finally {
-      await this.revoke(request);
-    }
+  /** Whether the lock was taken, and has been lost since. */
+  get isLost(): boolean {
+    return this.lease?.state === "lost";
   }
 
-  /** Takes the lock again after an outage, without asking another mirror for it. */
+  /** Waits for the lock of a killed process to expire. Throws Failure if a running process holds the lock. */
+  async take(): Promise<void> {
+    const name = this.id === mirrorLockId ? "mirror or cutover" : "guard";
+    while (!(await this.tryTake()))
+      if (await isLocked(this.destination, this.id))
+        throw new Failure(
+          ExitCode.Error,
+          `another ${name} is running for this destination: use that one, or stop it first`,
+        );
+  }
+
+  async tryTake(): Promise<boolean> {
+    const { destination, id } = this;
+    const call = { ...destination.call({ retry: "idempotent" }), id };
+    const lease = await ignoreError(destination.session.client.leases.grant(ttlSeconds, call), "LeaseExist");
+    this.lease = lease ?? this.lease;
+    return lease !== undefined;
+  }
+
+  /** Takes the lock again after an outage, which may have extended the lease that was lost. */
   async regain(): Promise<void> {
-    this.lease?.release();
-    this.lease = await this.grant(lockId);
-  }
-
-  async isWanted(): Promise<boolean> {
-    const { destination } = this;
-    return (await destination.raw.lease.leaseTimeToLive({ ID: requestId }, destination.call())).grantedTTL > 0n;
-  }
-
-  async release(): Promise<void> {
-    if (this.lease?.state === "held") await this.revoke(this.lease);
-  }
-
-  private async revoke(lease: Lease): Promise<void> {
-    // If the call fails, the lease expires.
-    await lease.revoke({ timeoutMs: 1_000 }).catch(() => lease.release());
-  }
-
-  private async grant(id: bigint): Promise<Lease> {
     for (let polls = 0; polls < pollsMax; polls++) {
-      const lease = await this.tryGrant(id);
-      if (lease !== undefined) return lease;
+      if (await this.tryTake()) return;
       await delay(pollMs);
     }
     throw new Failure(ExitCode.Error, "another mirror or cutover is writing to the destination");
   }
 
-  private tryGrant(id: bigint): Promise<Lease | undefined> {
-    const { destination } = this;
-    return ignoreError(
-      destination.session.client.leases.grant(ttlSeconds, { ...destination.call({ retry: "idempotent" }), id }),
-      "LeaseExist",
-    );
+  async release(): Promise<void> {
+    const { lease } = this;
+    // If the call fails, the lease expires.
+    if (lease?.state === "held") await lease.revoke({ timeoutMs: 1_000 }).catch(() => lease.release());
   }
 }

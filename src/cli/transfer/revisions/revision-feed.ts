@@ -2,6 +2,7 @@
  * Reads a cluster's revisions in order. For a watch that is behind, etcd scans all later revisions with writes blocked, and then sends only
  * 1,000 of them. One scan serves every such watch, so a backlog is read through several watches that start 1,000 revisions apart.
  */
+import { moveMetadata } from "../../../admin/transfer/fence-calls.js";
 import { type Revision, revisionBytes, toRevisions, WatchResponseBatcher } from "../mirror-events.js";
 import { firstKey, type MovingCluster } from "./moving-cluster.js";
 
@@ -13,7 +14,7 @@ const bytesMax = 64 * 2 ** 20;
 /** Watches all keys from the revision after `after`. */
 function watchAfter({ raw }: MovingCluster, after: bigint) {
   const request = { key: firstKey, rangeEnd: firstKey, startRevision: after + 1n };
-  return raw.watch(request, { timeoutMs: Number.POSITIVE_INFINITY, requireLeader: true });
+  return raw.watch(request, { timeoutMs: Number.POSITIVE_INFINITY, requireLeader: true, metadata: moveMetadata });
 }
 
 export class RevisionFeed implements AsyncDisposable {

@@ -9,7 +9,7 @@ import { leaseSyncMs } from "../mirror.js";
 import type { Revision } from "../mirror-events.js";
 import { CopyCheck, compactedSource } from "./copy-check.js";
 import { describeSilence } from "./move-errors.js";
-import { isTransient, type Move, NotACopy, ownWrite } from "./moving-cluster.js";
+import { isTransient, type Move, mirrorLockId, NotACopy, ownWrite } from "./moving-cluster.js";
 import { ReplayLeases } from "./replay-leases.js";
 import { ReplayLock } from "./replay-lock.js";
 import { ReplayWriter } from "./replay-writer.js";
@@ -21,8 +21,6 @@ const tickMs = 250;
 export class RevisionMirror {
   readonly leases: ReplayLeases;
   readonly check: CopyCheck;
-  /** Whether `run` ends when another mirror asks for the destination. */
-  handsOver = true;
   private readonly move: Move;
   private readonly opsMax: number;
   private readonly lock: ReplayLock;
@@ -38,7 +36,7 @@ export class RevisionMirror {
     this.opsMax = opsMax;
     this.leases = new ReplayLeases(move);
     this.check = new CopyCheck(move);
-    this.lock = new ReplayLock(move.destination);
+    this.lock = new ReplayLock(move.destination, mirrorLockId);
     this.writer = new ReplayWriter(move.destination, 0n, opsMax);
   }
 
@@ -58,13 +56,13 @@ export class RevisionMirror {
     this.writer = new ReplayWriter(this.move.destination, await this.check.latest(), this.opsMax);
   }
 
-  /** Ends a mirror that is writing to the destination. Call `stop` afterwards. */
-  async takeOver(): Promise<void> {
-    await this.lock.takeOver();
+  /** Throws Failure if another mirror is writing to the destination. Call `stop` afterwards. */
+  async claim(): Promise<void> {
+    await this.lock.take();
     await this.prepare();
   }
 
-  /** Resolves when the mirror has been stopped, or when another mirror asks for the destination. */
+  /** Resolves when the mirror has been stopped. */
   async run(): Promise<void> {
     const { signal } = this.stopping;
     this.lastResponseMs = performance.now();
@@ -85,16 +83,16 @@ export class RevisionMirror {
   exclusively(work: () => Promise<void>): Promise<void> {
     return this.writing.run(async () => {
       this.stopping.signal.throwIfAborted();
-      if (!this.lock.isHeld) await this.regainLock();
+      if (this.lock.isLost) await this.regainLock();
       await work();
     });
   }
 
   /** Compacts the destination as far as the source. Otherwise its history would grow without end, and the hashes would differ. */
-  async copyCompaction(): Promise<void> {
+  async copyCompaction(reached: bigint = this.revision): Promise<void> {
     const { source, destination } = this.move;
     const revision = await source.compactRevision();
-    if (revision <= this.compacted || revision > this.revision) return;
+    if (revision <= this.compacted || revision > reached) return;
     await ignoreError(destination.raw.kv.compact({ revision }, destination.call({ retry: "idempotent" })), "Compacted");
     this.compacted = revision;
   }
@@ -147,7 +145,7 @@ export class RevisionMirror {
     }
   }
 
-  /** Notices a write to the destination even while the source is idle or down. Resolves when another mirror asks for the destination. */
+  /** Notices a write to the destination even while the source is idle or down. */
   private async monitor(): Promise<void> {
     const { signal } = this.stopping;
     while (!signal.aborted) {
@@ -155,7 +153,6 @@ export class RevisionMirror {
         const revision = await this.move.destination.revision();
         this.lastResponseMs = performance.now();
         if (revision > this.writer.sent && this.lock.isHeld) throw ownWrite(revision);
-        if ((await this.lock.isWanted()) && this.handsOver) return;
       } catch (error) {
         if (!isTransient(error)) throw error;
       }

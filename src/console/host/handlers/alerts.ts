@@ -203,11 +203,17 @@ const deleteKeysRemedy = "Find what uses the space, and delete keys or raise the
 
 /** `reclaimCommands` is undefined if the members reclaim space by themselves. */
 function alarmAlerts(
-  alarms: Exclude<Alarms, string>,
+  raised: Exclude<Alarms, string>,
   reclaimCommands: readonly string[] | undefined,
   target: ClusterTarget,
 ): readonly Alert[] {
-  return [...new Set(alarms.map(({ alarm }) => alarm))].map((kind): Alert => {
+  const fence = explainFence(raised.map(({ memberId = 0n }) => memberId));
+  const alarms = raised.filter(({ memberId = 0n }) => !isFence(memberId));
+  const fenced: Alert[] =
+    fence === undefined
+      ? []
+      : [{ level: "critical", what: fence.what, remedy: fence.help, commands: commandsFor(target, "doctor") }];
+  const others = [...new Set(alarms.map(({ alarm }) => alarm))].map((kind): Alert => {
     const who = listed(alarms.filter(({ alarm }) => alarm === kind).map(({ member }) => member));
     if (kind === "NOSPACE") {
       return {
@@ -221,10 +227,6 @@ function alarmAlerts(
             }),
       };
     }
-    const ids = alarms.filter(({ alarm }) => alarm === kind).map(({ memberId = 0n }) => memberId);
-    const fence = ids.every(isFence) ? explainFence(ids) : undefined;
-    if (fence !== undefined)
-      return { level: "critical", what: fence.what, remedy: fence.help, commands: commandsFor(target, "doctor") };
     return {
       level: "critical",
       what: `Alarm ${kind} on ${who}: the cluster refuses writes until the alarm is disarmed`,
@@ -232,6 +234,7 @@ function alarmAlerts(
       commands: commandsFor(target, "doctor", "endpoint hashkv --cluster"),
     };
   });
+  return [...fenced, ...others];
 }
 
 function unreachableMemberAlerts(

@@ -14,10 +14,11 @@ const refusal = {
 };
 
 export function limitInsecureClients(services: Services): Services {
-  const { auth, cluster, maintenance, trust } = services;
+  const { auth, cluster, maintenance, move, trust } = services;
   return {
     ...services,
     trust: refuseExcept(trust, []),
+    move: refuseExcept(move, []),
     maintenance: {
       ...maintenance,
       downgrade: refused(maintenance.downgrade),

@@ -1,4 +1,5 @@
 /** The RangeStream RPC. It uses the same strategies as Range, except for the cache, and sends each chunk as a message. */
+
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, type RangeStreamResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
@@ -6,6 +7,7 @@ import type { CallContext } from "../../../serving/grpc/handler-types.js";
 import { decodePair } from "../../state/kv/key-value-codec.js";
 import { ChunkCursor, nextChunkKeys, splitPairs } from "../../state/kv/range-chunks.js";
 import { validateRange } from "../kv-validate.js";
+import { assertNotMoved } from "../move.js";
 import { headerAt } from "../types.js";
 import { readFirstChunk, readNextChunk, yieldBetweenChunks } from "./chunked.js";
 import { canReadInChunks, hasFilter, isInKeyOrder, type RangeCall, type RangeDependencies } from "./plan.js";
@@ -24,7 +26,10 @@ export async function* rangeStream(
   context: CallContext,
 ): AsyncGenerator<RangeStreamResponse> {
   validateRangeStream(request);
-  if (!request.serializable) await deps.replica.linearizableRead(context);
+  if (!request.serializable) {
+    await deps.replica.linearizableRead(context);
+    assertNotMoved(deps.replica, context);
+  }
   const call = { deps, request, context, caller: await deps.guard.caller(context) };
   if (deps.readSlices.isUsedUp) await deps.readSlices.next(call);
   deps.onCall?.("range");

@@ -1,7 +1,9 @@
 /** The Range RPC: waits for the read index, and runs the strategy that the planner picks. */
+
 import { type RangeRequest, RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import type { CallContext, Encoded } from "../../../serving/grpc/handler-types.js";
 import { validateRange } from "../kv-validate.js";
+import { assertNotMoved } from "../move.js";
 import { headerAt, withEncoded } from "../types.js";
 import { readChunked } from "./chunked.js";
 import { planRange, type RangeCall, type RangeDependencies } from "./plan.js";
@@ -14,7 +16,10 @@ export async function range(
   context: CallContext,
 ): Promise<RangeResponse | Encoded> {
   validateRange(request);
-  if (!request.serializable) await deps.replica.linearizableRead(context);
+  if (!request.serializable) {
+    await deps.replica.linearizableRead(context);
+    assertNotMoved(deps.replica, context);
+  }
   const call = { deps, request, context, caller: await deps.guard.caller(context) };
   if (deps.readSlices.isUsedUp) await deps.readSlices.next(call);
   const plan = planRange(call);

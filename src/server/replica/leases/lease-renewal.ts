@@ -2,7 +2,7 @@
  * Handles lease renewal and time-to-live requests, and generates lease ids. The leader confirms its leadership and then serves the requests
  * from the expiry heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
  */
-import { status, WireError } from "../../../../proto/status.js";
+import { movedStatus, status, WireError } from "../../../../proto/status.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
 import type { RaftCore } from "../../raft/core.js";
@@ -130,6 +130,9 @@ export class ReplicaLeases implements LeaseClock {
       await this.whilePrimary(() => this.options.linearizableRead("confirmed"));
       if (!this.isSettled(id)) await this.whilePrimary(() => this.waitBriefly(id));
       if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
+      // The follower that has forwarded the renewal may not have applied the move yet.
+      const moved = this.options.state.moved();
+      if (moved !== undefined) throw new WireError(movedStatus(moved.destination));
       return this.ttlAsCommitted(id, this.expiry.isOverdue(id) ? 0 : this.expiry.renew(id));
     } finally {
       release();

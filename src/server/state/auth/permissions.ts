@@ -49,6 +49,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
       return;
     case "compact":
     case "downgrade":
+    case "moved":
       return auth.assertAdmin(caller);
     // Only members propose these commands, and never on behalf of a client.
     case "memberPublish":

@@ -1,9 +1,10 @@
 /** Opens a read-only connection to a state file. It sees the latest SQLite commit, and the batches that were applied after that commit. */
 
 import { basename, dirname, join } from "node:path";
+import type { Moved } from "../../../../proto/gen/internal/command.js";
 import type { Database } from "../../sqlite/database.js";
 import type { StorageFailure } from "../../sqlite/storage-errors.js";
-import { toAlarms } from "../alarms.js";
+import { readMoved, toAlarms } from "../alarms.js";
 import { CachedAuth } from "../auth/auth-store.js";
 import { Counters, type CounterValues } from "../counters.js";
 import type { RecentMemory } from "../index/memory.js";
@@ -43,7 +44,7 @@ export interface StateReaderHandle {
   readonly previous: PreviousReader;
   /**
    * Signals that a batch may have been applied. The next read or counter access sees that batch. Pass "auth" to refresh the cached auth
-   * store too.
+   * store too, and the record of a move.
    */
   invalidate(auth: "auth" | "no auth"): void;
   /** Switches to another file in the directory. The new file must not hold an older state. */
@@ -65,6 +66,8 @@ export function withStateReader<T>(path: string, work: (reader: StateReader) => 
 export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: StateReaderOptions): StateReaderHandle {
   const committed = new Counters();
   let cachedAlarms: readonly Alarm[] | undefined;
+  /** Every read and renewal checks this, so it is read again only after a notification. */
+  let cached: { readonly moved: Moved | undefined } | undefined;
   const onChange = (source: StateSource): void => {
     committed.load(source);
     cachedAlarms = undefined;
@@ -79,6 +82,7 @@ export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: Sta
   const switchFile = (next: string): void => {
     store.switchTo(next);
     fresh.refresh();
+    cached = undefined;
     auth.changeNotified();
   };
   fresh.refresh();
@@ -86,7 +90,13 @@ export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: Sta
     store,
     counters: fresh,
     committed: () => committed,
-    alarms: { list },
+    alarms: {
+      list,
+      get moved() {
+        cached ??= { moved: store.read(() => readMoved(store.tables)) };
+        return cached.moved;
+      },
+    },
     auth,
     rangeOnWorker,
     readOnWorker,
@@ -94,7 +104,9 @@ export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: Sta
   const invalidate: StateReaderHandle["invalidate"] = (what) => {
     store.releaseSnapshot();
     fresh.invalidate();
-    if (what === "auth") auth.changeNotified();
+    if (what === "no auth") return;
+    cached = undefined;
+    auth.changeNotified();
   };
   return { reader, previous, invalidate, switchFile, close: () => store.close() };
 }

@@ -44,7 +44,14 @@ export type MetaNumber =
   | "lag_checksum";
 
 /** `raised_to` exists only in a file from `backup restore`, and is the revision that the restore set. */
-type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust" | "backup_timeline" | "raised_to";
+type MetaText =
+  | "cluster_version"
+  | "downgrade_target"
+  | "history_gaps"
+  | "trust"
+  | "backup_timeline"
+  | "raised_to"
+  | "moved";
 
 interface MetaRow {
   readonly k: string;

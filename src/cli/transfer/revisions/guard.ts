@@ -1,0 +1,220 @@
+/**
+ * The mirror after a cutover from etcd. The fenced cluster still renews leases, so a client that has stayed behind keeps its locks. The
+ * guard keeps the copies of such leases alive, so that nobody else gets those locks, and it maintains the fence.
+ */
+import { isMoved, liftingId } from "../../../admin/transfer/fence.js";
+import { Fence, guardMs, OtherCluster } from "../../../admin/transfer/fence-calls.js";
+import { sleep } from "../../../base/async/abort.js";
+import { formatCount, hexId } from "../../../base/text/format-numbers.js";
+import { type CallOptions, isEtcdError } from "../../../client/index.js";
+import { ExitCode, Failure } from "../../failure.js";
+import { writeError, writeOut } from "../../terminal/streams.js";
+import { forEach } from "../mirror-leases.js";
+import { firstKey, guardLockId, type Move, NotACopy } from "./moving-cluster.js";
+import { OldMembers, probeMs } from "./old-members.js";
+import { ReplayLock } from "./replay-lock.js";
+import type { RevisionMirror } from "./revision-mirror.js";
+
+const roundMs = 500;
+/** A member that is restarted refuses connections only briefly. */
+const goneMsMin = 3_000;
+const reportMs = 5_000;
+
+interface OldLease {
+  /** False once the source has reported that the lease has run out. */
+  isAlive: boolean;
+  /** When the lease would expire without a renewal. An election extends all leases, so this holds only within a Raft term. */
+  expiry?: { readonly atMs: number; readonly term: bigint };
+  /** Whether a client has renewed the lease since the cutover, and it has not run out since. */
+  isRenewed: boolean;
+}
+
+export class Guard {
+  private readonly move: Move;
+  private readonly mirror: RevisionMirror;
+  private readonly moved: bigint;
+  private readonly lock: ReplayLock;
+  private readonly leases = new Map<bigint, OldLease>();
+  private readonly ended = new AbortController();
+  /** The violations of the fence. Each is printed once. */
+  private readonly problems = new Set<string>();
+  /** When the guard last asked for the alarms and found the fence. */
+  private seenMs = -Infinity;
+  private turn = 0;
+
+  /** `moved` is the member ID of the alarm that marks the source as moved. */
+  constructor(move: Move, mirror: RevisionMirror, moved: bigint) {
+    this.move = move;
+    this.mirror = mirror;
+    this.moved = moved;
+    this.lock = new ReplayLock(move.destination, guardLockId);
+  }
+
+  /** Throws Failure if the old cluster has not stayed fenced. */
+  async run(): Promise<void> {
+    const { source } = this.move;
+    const askedMs = performance.now();
+    const [{ clusterId = 0n, revision = 0n } = {}, { members }, isFragile, ids, { fences }] = await Promise.all([
+      source.header(),
+      source.raw.cluster.memberList({}, source.call()),
+      source.fence.isFragile(),
+      source.leases(),
+      source.fence.alarms(),
+    ]);
+    if (fences.some(isMoved) && !fences.includes(liftingId)) this.seenMs = askedMs;
+    for (const id of ids) this.leases.set(id, { isAlive: true, isRenewed: false });
+    const old = new OldMembers(
+      source,
+      clusterId,
+      members.map(({ clientURLs }) => clientURLs),
+    );
+    await this.mirror.leases.keepOnly(ids);
+    await this.lock.take();
+    source.session.muteNotices();
+    try {
+      await writeOut(`The source has moved at revision ${revision}. Guarding it until its members are stopped.\n`);
+      let goneSinceMs = performance.now();
+      const ending = await Promise.race([
+        this.repeat(async () => {
+          await old.survey();
+          if (!old.areGone) goneSinceMs = performance.now();
+          return performance.now() - goneSinceMs < goneMsMin ? undefined : "The old cluster is stopped";
+        }),
+        this.repeat(() => this.checkFence(old, clusterId, revision, isFragile)),
+        this.repeat(() => this.followLeases(old, clusterId)),
+        this.checkCopied(revision).then(() => this.report(old)),
+      ]);
+      // A holder trusts its last renewal at the source for a full TTL.
+      await this.mirror.leases.renew([...this.leases].flatMap(([id, { isAlive }]) => (isAlive ? [id] : [])));
+      if (this.problems.size > 0) throw new Failure(ExitCode.Error, [...this.problems].join("\n"));
+      await writeOut(`${ending}, so the guard has ended.\n`);
+    } finally {
+      this.ended.abort();
+      await this.lock.release();
+    }
+  }
+
+  /** Repeats `round` until it returns the reason to end. A failed call proves nothing, so the guard goes on. */
+  private async repeat(round: () => Promise<string | undefined>): Promise<string> {
+    const { signal } = this.ended;
+    for (; !signal.aborted; await sleep(roundMs, signal)) {
+      const ending = await round().catch((error: unknown) => {
+        if (!isEtcdError(error) && !(error instanceof OtherCluster)) throw error;
+        this.turn++;
+      });
+      if (ending !== undefined) return ending;
+    }
+    return "";
+  }
+
+  /** Returns the options for calls to one running member. The given endpoints may have been switched to the new cluster. */
+  private pinned(old: OldMembers): CallOptions | undefined {
+    const running = old.with("running");
+    const address = running[this.turn % running.length];
+    const { source } = this.move;
+    return address === undefined ? undefined : source.session.at(address, { timeoutMs: probeMs, retry: "none" });
+  }
+
+  private async checkFence(
+    old: OldMembers,
+    clusterId: bigint,
+    revision: bigint,
+    isFragile: boolean,
+  ): Promise<string | undefined> {
+    const { raw } = this.move.source;
+    const call = this.pinned(old);
+    if (call === undefined) return undefined;
+    const fence = new Fence(raw, () => call, clusterId);
+    const askedMs = performance.now();
+    const { fences } = await fence.alarms();
+    if (fences.includes(liftingId)) return "The fence is being lifted";
+    if (fences.some(isMoved)) this.seenMs = askedMs;
+    else if (performance.now() - this.seenMs > guardMs)
+      throw new Failure(
+        ExitCode.Error,
+        "the fence was removed while the guard could not see it. Unless that was intended, stop the old cluster at once.",
+      );
+    if (!(await fence.blocksWrites()) || !fences.some(isMoved)) {
+      const inTime = (): CallOptions => {
+        const timeoutMs = this.seenMs + guardMs - performance.now();
+        return { ...call, timeoutMs, signal: timeoutMs > 0 ? this.ended.signal : AbortSignal.abort() };
+      };
+      await new Fence(raw, inTime, clusterId).raise(this.moved, isFragile);
+      await writeError("The fence was disarmed, and the guard has restored it. Stop the job that disarms alarms.");
+    }
+    const { header } = await raw.kv.range({ key: firstKey, countOnly: true }, call);
+    if (header?.clusterId === clusterId && header.revision > revision)
+      await this.fail(lostWrites(`after revision ${revision}`));
+    const isNeeded = this.problems.size === 0 || [...this.leases.values()].some(({ isAlive }) => isAlive);
+    return isNeeded ? undefined : "No lease is left";
+  }
+
+  private async followLeases(old: OldMembers, clusterId: bigint): Promise<undefined> {
+    const call = this.pinned(old);
+    if (call === undefined) return;
+    await forEach([...this.leases.keys()], async (ID) => {
+      const lease = this.leases.get(ID) as OldLease;
+      const askedMs = performance.now();
+      const { header, TTL } = await this.move.source.raw.lease.leaseTimeToLive({ ID }, call);
+      if (header?.clusterId !== clusterId) return;
+      const ttlMs = Number(TTL) * 1_000;
+      const isSameTerm = lease.expiry?.term === header.raftTerm;
+      const isExtended = isSameTerm && askedMs + ttlMs > (lease.expiry?.atMs ?? 0);
+      // A TTL is rounded down to whole seconds.
+      if (!isSameTerm || isExtended) lease.expiry = { atMs: performance.now() + ttlMs + 1_000, term: header.raftTerm };
+      lease.isAlive = TTL > 0n;
+      lease.isRenewed = lease.isAlive && (lease.isRenewed || isExtended);
+      if (!(await this.mirror.leases.keep(ID, lease.isAlive)) && lease.isRenewed)
+        await this.fail(
+          `a client renews lease ${hexId(ID)} at the old cluster, but its copy has ended, so its locks may have two holders: stop that client or the old cluster`,
+        );
+    });
+    if (!this.lock.isHeld) await this.lock.tryTake();
+  }
+
+  /** A guard that starts late must notice the writes that the source has accepted meanwhile. */
+  private async checkCopied(revision: bigint): Promise<void> {
+    try {
+      if (this.mirror.revision !== revision && !(await this.mirror.check.upTo(revision)))
+        await writeError(`The destination has compacted revision ${revision}, so earlier writes cannot be checked.`);
+    } catch (error) {
+      if (error instanceof NotACopy || isEtcdError(error, "FutureRev"))
+        await this.fail(lostWrites(`up to revision ${revision}`));
+      else if (isEtcdError(error)) await this.fail(`the clusters could not be compared: ${error.message}`);
+      else throw error;
+    }
+  }
+
+  private async fail(problem: string): Promise<void> {
+    if (this.problems.has(problem)) return;
+    this.problems.add(problem);
+    await writeError(`Error: ${problem}`);
+  }
+
+  /** Prints what is left to do whenever it changes. */
+  private async report(old: OldMembers): Promise<string> {
+    const { signal } = this.ended;
+    for (let last = ""; ; ) {
+      await sleep(reportMs, signal);
+      if (signal.aborted) return "";
+      const renewed = [...this.leases].flatMap(([id, { isRenewed }]) => (isRenewed ? [hexId(id)] : []));
+      const [running, unknown] = [old.with("running"), old.with("unknown")];
+      const lines = [
+        renewed.length > 0 &&
+          `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${renewed.slice(0, 10).join(" ")}`,
+        running.length > 0 && `Stop the old members at ${running.join(" ")}`,
+        unknown.length > 0 && `No response from ${unknown.join(" ")}. Once all old members are stopped, press Ctrl-C.`,
+        performance.now() - this.seenMs > guardMs &&
+          !old.areGone &&
+          "Cannot check the fence. The copied leases are still being renewed.",
+      ];
+      const text = lines.flatMap((line) => (line === false ? [] : [`${line}\n`])).join("");
+      if (text !== last) await writeOut(text);
+      last = text;
+    }
+  }
+}
+
+function lostWrites(when: string): string {
+  return `the old cluster has changes ${when} that the new one lacks, because its fence was open. Stop its clients, and list its last changes with: litectl history --prefix ''`;
+}

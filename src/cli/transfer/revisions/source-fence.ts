@@ -1,0 +1,52 @@
+/** Finds out what a fence can and cannot do at the source, before a cutover raises it. */
+import { AlarmType } from "../../../../proto/gen/etcd/rpc.js";
+import type { Alarms } from "../../../admin/transfer/fence-calls.js";
+import { isEtcdError } from "../../../client/index.js";
+import { ExitCode, Failure } from "../../failure.js";
+import type { MovingCluster } from "./moving-cluster.js";
+
+export interface SourceFence {
+  /** Whether the source can also refuse renewals and reads. */
+  readonly seals: boolean;
+  /** Whether it may run etcd 3.4 or 3.5. */
+  readonly isFragile: boolean;
+  /** Whether it has a NOSPACE alarm of its own. */
+  readonly isFull: boolean;
+}
+
+/** Throws Failure if the fence would switch off permission checks. */
+export async function checkSourceFence(
+  source: MovingCluster,
+  { others }: Alarms,
+  trustsClients: boolean,
+): Promise<SourceFence> {
+  const [seals, isFragile] = await Promise.all([source.fence.canSeal(), source.fence.isFragile()]);
+  if (isFragile && !trustsClients && (await hasAuthentication(source)))
+    throw new Failure(
+      ExitCode.Error,
+      "while etcd 3.4 or 3.5 has an alarm, any client can manage its users and roles, and so read its data. Upgrade the source to 3.6, or pass --trusted-clients if only trusted clients can reach it until it is stopped.",
+    );
+  return { seals, isFragile, isFull: others.some(({ alarm }) => alarm === AlarmType.NOSPACE) };
+}
+
+/** Returns why the source needs a guard after the cutover, if it does. */
+export async function guardReason(
+  source: MovingCluster,
+  { seals, isFragile, isFull }: SourceFence,
+): Promise<string | undefined> {
+  if (isFragile && isFull) return "the source has a NOSPACE alarm, and disarming it would open the fence";
+  return !seals && (await source.leases()).length > 0
+    ? "the source has leases, which it renews despite the fence"
+    : undefined;
+}
+
+/** etcd 3.4 has no AuthStatus call, but a login reports whether authentication is enabled. */
+async function hasAuthentication(source: MovingCluster): Promise<boolean> {
+  try {
+    await source.raw.auth.authenticate({}, source.call());
+  } catch (error) {
+    if (isEtcdError(error, "AuthNotEnabled")) return false;
+    if (!isEtcdError(error, "AuthFailed")) throw error;
+  }
+  return true;
+}
