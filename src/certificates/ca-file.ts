@@ -21,6 +21,17 @@ export interface Authorities {
   readonly next?: PerCa<string> | undefined;
   /** CAs that a rotation has replaced, and that are still trusted. */
   readonly previous?: { readonly peer?: PreviousCa | undefined; readonly client: PreviousCa } | undefined;
+  /** Since member version 3.9. Present from `litecd init --adopt-ca-cert` until a rotation is finished. */
+  readonly adopted?: AdoptedCa | undefined;
+}
+
+/** An existing CA, which vouches for the named clients and for the members' serving certificates, but never for peers. */
+export interface AdoptedCa {
+  readonly cert: string;
+  /** The certificates of an intermediate CA's issuers, up to the root. */
+  readonly issuers: readonly string[];
+  /** The common names that this CA's certificates may have. */
+  readonly users: readonly string[];
 }
 
 export interface PreviousCa {
@@ -30,7 +41,7 @@ export interface PreviousCa {
 }
 
 export interface CaFile extends Authorities {
-  /** The private keys of the current and the next CAs. */
+  /** The private keys of the current, the next and the adopted CAs. */
   readonly keys: readonly string[];
 }
 
@@ -60,8 +71,8 @@ export function findAccountId(accounts: readonly Account[] | undefined, user: st
   return accounts?.find((account) => account.user === user)?.id;
 }
 
-export function formatCaFile({ generation, current, next, previous, keys }: CaFile): string {
-  return `${JSON.stringify({ format, generation, current, next, previous, keys }, undefined, 2)}\n`;
+export function formatCaFile({ generation, current, next, previous, adopted, keys }: CaFile): string {
+  return `${JSON.stringify({ format, generation, current, next, previous, adopted, keys }, undefined, 2)}\n`;
 }
 
 /** Throws the system error if the file cannot be read, and an Error that names the file if it is not a complete CA file. */
@@ -73,6 +84,7 @@ export function readCaFile(path: string): CaFile {
       throw new Error(`its format is not ${format}`);
     currentCa(file, "peer");
     currentCa(file, "client");
+    adoptedCa(file);
     return file;
   } catch (error) {
     // The message of a JSON syntax error can quote the file, which contains private keys.
@@ -87,6 +99,14 @@ export function currentCa({ current, keys }: CaFile, side: keyof PerCa<string>):
   const key = findKey(current[side], keys);
   if (key === undefined) throw new Error(`the key of the ${side} CA is missing`);
   return { cert: current[side], key };
+}
+
+/** Returns the adopted CA, if there is one. Throws if the file lacks its key. */
+export function adoptedCa({ adopted, keys }: CaFile): KeyPair | undefined {
+  if (adopted === undefined) return undefined;
+  const key = findKey(adopted.cert, keys);
+  if (key === undefined) throw new Error("the key of the adopted CA is missing");
+  return { cert: adopted.cert, key };
 }
 
 /** Returns the private key that belongs to a certificate. */

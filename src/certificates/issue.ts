@@ -4,6 +4,7 @@ import {
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
+  type KeyObject,
   randomBytes,
   webcrypto,
 } from "node:crypto";
@@ -75,7 +76,7 @@ export async function createCa(name: string, validity: Validity): Promise<KeyPai
   return { cert, key };
 }
 
-/** Issues a certificate, which never outlives its CA. The CA's key must be a P-256 key. */
+/** Issues a certificate, which never outlives its CA. {@link signingAlgorithm} must support the CA's key. */
 export function issueCertificate(ca: KeyPair, request: CertificateRequest): Promise<string> {
   const x509 = certificateLibrary();
   const { commonName, hosts, usages } = request;
@@ -116,34 +117,66 @@ export function createClientPair(
  */
 export function crossSign(previous: KeyPair, next: string): Promise<string> {
   const x509 = certificateLibrary();
-  const { subjectName, publicKey, notBefore, notAfter } = new x509.X509Certificate(next);
+  const certificate = new x509.X509Certificate(next);
+  const { subjectName: subject, publicKey, notBefore, notAfter } = certificate;
   const validity = { notBeforeMs: notBefore.getTime(), notAfterMs: notAfter.getTime() };
-  return signWith(previous, { ...validity, subject: subjectName, publicKey, extensions: caExtensions(x509) });
+  const keyId = getKeyId(certificate);
+  return signWith(previous, { ...validity, subject, publicKey, keyId, extensions: caExtensions(x509) });
+}
+
+/** Programs derive a key identifier in different ways, and OpenSSL rejects a chain in which the identifiers differ. */
+function getKeyId(certificate: X509.X509Certificate): string | undefined {
+  return certificate.getExtension(certificateLibrary().SubjectKeyIdentifierExtension)?.keyId;
+}
+
+/** Whether a certificate identifies its issuer by serial number. A {@link crossSign}ed copy of that issuer has another one. */
+export function namesIssuerSerial(cert: string): boolean {
+  const x509 = certificateLibrary();
+  return new x509.X509Certificate(cert).getExtension(x509.AuthorityKeyIdentifierExtension)?.certId !== undefined;
 }
 
 interface Content extends Validity {
   readonly subject: X509.Name;
   readonly publicKey: X509.PublicKey;
+  /** Derived from the key by default. */
+  readonly keyId?: string | undefined;
   readonly extensions: readonly X509.Extension[];
 }
 
-interface Issuer {
+interface Issuer extends Pick<Content, "publicKey" | "keyId"> {
   readonly name: X509.Name;
   readonly key: string;
-  readonly publicKey: X509.PublicKey;
 }
 
 function signWith({ cert, key }: KeyPair, content: Content): Promise<string> {
-  const { subjectName, publicKey, notAfter } = new (certificateLibrary().X509Certificate)(cert);
+  const certificate = new (certificateLibrary().X509Certificate)(cert);
+  const { subjectName, publicKey, notAfter } = certificate;
   const notAfterMs = Math.min(content.notAfterMs, notAfter.getTime());
-  return sign({ name: subjectName, key, publicKey }, { ...content, notAfterMs });
+  return sign({ name: subjectName, key, publicKey, keyId: getKeyId(certificate) }, { ...content, notAfterMs });
 }
 
-const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+type Algorithm = { readonly name: string; readonly hash: string; readonly namedCurve?: string };
+
+const curves: Readonly<Record<string, Algorithm>> = {
+  prime256v1: { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" },
+  secp384r1: { name: "ECDSA", namedCurve: "P-384", hash: "SHA-384" },
+  secp521r1: { name: "ECDSA", namedCurve: "P-521", hash: "SHA-512" },
+};
+
+/** Returns undefined unless the key is an RSA key of at least 2048 bits, or an ECDSA key on a NIST curve. */
+export function signingAlgorithm({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): Algorithm | undefined {
+  const { modulusLength = 0, namedCurve = "" } = asymmetricKeyDetails ?? {};
+  const isRsa = asymmetricKeyType === "rsa" && modulusLength >= 2048;
+  return isRsa ? { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" } : curves[namedCurve];
+}
 
 async function sign(issuer: Issuer, content: Content): Promise<string> {
   const x509 = certificateLibrary();
-  const pkcs8 = createPrivateKey(issuer.key).export({ type: "pkcs8", format: "der" });
+  const key = createPrivateKey(issuer.key);
+  const [pkcs8, algorithm] = [key.export({ type: "pkcs8", format: "der" }), signingAlgorithm(key)];
+  if (algorithm === undefined) throw new Error("the type of the CA's key is not supported");
+  const identify = async ({ keyId, publicKey }: Content | Issuer): Promise<string> =>
+    keyId ?? Buffer.from(await publicKey.getKeyIdentifier()).toString("hex");
   const certificate = await x509.X509CertificateGenerator.create({
     // The first digit keeps the number positive and free of leading zeros.
     serialNumber: `1${randomBytes(8).toString("hex").slice(1)}`,
@@ -156,8 +189,8 @@ async function sign(issuer: Issuer, content: Content): Promise<string> {
     signingAlgorithm: algorithm,
     extensions: [
       ...content.extensions,
-      await x509.SubjectKeyIdentifierExtension.create(content.publicKey),
-      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      new x509.SubjectKeyIdentifierExtension(await identify(content)),
+      new x509.AuthorityKeyIdentifierExtension(await identify(issuer)),
     ],
   });
   return `${certificate.toString("pem")}\n`;

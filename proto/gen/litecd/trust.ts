@@ -129,6 +129,10 @@ export interface TrustStatusResponse {
   expiredCertificates: ClientCertificate[];
   /** The users of the listed certificates who no longer exist. */
   deletedUsers: string[];
+  /** The certificate of the CA that `litecd init` has adopted, in PEM, or empty. */
+  adoptedCa: string;
+  /** The common names that the certificates of that CA may have. */
+  adoptedUsers: string[];
 }
 
 function createBaseJoinToken(): JoinToken {
@@ -1149,6 +1153,8 @@ function createBaseTrustStatusResponse(): TrustStatusResponse {
     checksConnections: false,
     expiredCertificates: [],
     deletedUsers: [],
+    adoptedCa: "",
+    adoptedUsers: [],
   };
 }
 
@@ -1183,6 +1189,12 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
     }
     for (const v of message.deletedUsers) {
       writer.uint32(74).string(v!);
+    }
+    if (message.adoptedCa !== "") {
+      writer.uint32(82).string(message.adoptedCa);
+    }
+    for (const v of message.adoptedUsers) {
+      writer.uint32(90).string(v!);
     }
     return writer;
   },
@@ -1272,6 +1284,22 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
             message.deletedUsers.push(reader.string());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.adoptedCa = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.adoptedUsers.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1303,6 +1331,8 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
     message.checksConnections = object.checksConnections ?? false;
     message.expiredCertificates = object.expiredCertificates?.map((e) => ClientCertificate.fromPartial(e)) || [];
     message.deletedUsers = object.deletedUsers?.map((e) => e) || [];
+    message.adoptedCa = object.adoptedCa ?? "";
+    message.adoptedUsers = object.adoptedUsers?.map((e) => e) || [];
     return message;
   },
 };

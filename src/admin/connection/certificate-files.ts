@@ -67,7 +67,7 @@ interface Block {
 
 /** Parses the blocks of a PEM file. Incomplete blocks are skipped, as in Go. */
 function parsePemBlocks(text: string): readonly Block[] {
-  const blocks = text.matchAll(/-----BEGIN ([^-\n]+)-----\r?\n([\s\S]*?)-----END \1-----/g);
+  const blocks = text.matchAll(/-----BEGIN ([^-\n]+)-----[ \t]*\r?\n([\s\S]*?)-----END \1-----/g);
   return Array.from(blocks, ([, label = "", body = ""]) => {
     // Headers, such as those of an encrypted key, end with an empty line.
     const base64 = body.includes(":") ? body.slice(body.search(/\r?\n\r?\n/)) : body;

@@ -124,7 +124,7 @@ export async function isUnrecorded(
   options: CallOptions,
 ): Promise<boolean> {
   const { serial } = certificateFacts(certificate);
-  const { certificates, clientCa, rotationStartedSeconds } = await trustCall(
+  const { certificates, clientCa, adoptedCa, rotationStartedSeconds } = await trustCall(
     trustService(raw).trustStatus({}, options),
   );
   if (certificates.some((each) => each.serial === serial)) return false;
@@ -132,7 +132,9 @@ export async function isUnrecorded(
   // The status omits the previous CA, but the caller may have verified the member with it.
   const isRotating = rotationStartedSeconds !== 0n;
   const trusted = isRotating && caller.cacert !== "" ? certificatesIn(readInputFile(caller.cacert)) : [];
-  if (![...parseCertificates(clientCa), ...trusted].some(({ publicKey }) => certificate.verify(publicKey))) {
+  if (
+    ![...parseCertificates(clientCa + adoptedCa), ...trusted].some(({ publicKey }) => certificate.verify(publicKey))
+  ) {
     const advice = isRotating ? "; if it is from the previous CA, pass --force" : "";
     throw refuse(`was not issued by this cluster's current CA${advice}`);
   }

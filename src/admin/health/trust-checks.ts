@@ -9,11 +9,12 @@ const restartAdvice = "Go clients, such as kube-apiserver, read the CA file only
 function rotationOpen({ trust }: Facts): Outcome {
   if (trust === undefined) return noFindings;
   if (trust.kind === "unknown") return skipped(trust);
-  const { rotationStartedSeconds, certificates } = trust.value;
+  const { rotationStartedSeconds, certificates, adoptedUsers } = trust.value;
   if (rotationStartedSeconds === 0n) return noFindings;
   const valid = certificates.filter(({ revoked }) => !revoked);
   const renewed = new Set(valid.filter(({ previousCa }) => !previousCa).map(formatHolder));
-  const waiting = [...new Set(valid.map(formatHolder))].filter((holder) => !renewed.has(holder));
+  const holders = [...valid, ...adoptedUsers.map((user) => ({ user, description: "" }))];
+  const waiting = [...new Set(holders.map(formatHolder))].filter((holder) => !renewed.has(holder));
   const reissue = waiting.length === 0 ? "" : `Run 'litectl cert issue' for ${listed(waiting)}. `;
   return found({
     level: "warning",

@@ -55,6 +55,16 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     auth: Flags.boolean({
       summary: "copy users and roles (without passwords) at the start, and again before --until exits",
     }),
+    "client-cacert": Flags.string({ summary: "with --client-cert: that client's CA file", default: "" }),
+    "client-cert": Flags.string({
+      summary: "with --cut-over: certificate file of a client that must keep its access; it is tried on every member",
+      default: "",
+    }),
+    "client-host": Flags.string({
+      summary: "with --client-cert: the host name or IP address to which that client connects",
+      default: "",
+    }),
+    "client-key": Flags.string({ summary: "with --client-cert: that client's key file", default: "" }),
     "cut-over": Flags.boolean({
       summary: "with --keep-revisions: fence the source, copy the rest, compare the clusters and exit",
     }),
@@ -135,6 +145,8 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
       "dry-run": isDryRun,
       yes: isConfirmed,
     } = values;
+    const { parseClient } = await import("../transfer/revisions/cut-over-clients.js");
+    const client = parseClient(values);
     await using source = await this.connect(cutsOver ? "summary" : undefined);
     if (cutsOver && !isDryRun) {
       const { confirmDestinationChange } = await import("../session/confirm-destructive-command.js");
@@ -161,6 +173,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
       trustsClients,
       isDryRun,
       isConfirmed,
+      client,
     });
   }
 }
@@ -173,6 +186,7 @@ function checkMoveFlags(values: Values): void {
     const name = names.find((one) => values[one]);
     if (name !== undefined) throw badArguments(`--${name} ${problem}`);
   };
+  if (!values["cut-over"]) refuse(["client-cacert", "client-cert", "client-host", "client-key"], "needs --cut-over");
   if (!values["keep-revisions"])
     return refuse(["cut-over", "lift-fence", "skip-auth", "trusted-clients", "yes"], "needs --keep-revisions");
   const partial = ["prefix", "dest-prefix", "no-dest-prefix", "rev", "at", "until", "leases", "auth"] as const;

@@ -254,7 +254,7 @@ export function startTls(
  * accept an expired certificate.
  */
 function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string): ConnectionOptions {
-  const servername = tls.serverName ?? (isIP(host) === 0 ? host : undefined);
+  const servername = [tls.serverName ?? host].find((name) => isIP(name) === 0);
   return {
     ...manualVerification,
     secureContext: context,

@@ -39,6 +39,22 @@ export const initFlags = {
   ),
   "skip-hash-check": toggle(false, "Accept a --snapshot that has no checksum, such as a copied database file."),
   "ca-keys": text("", "Use the CAs in this copy of a member's pki/ca.json instead of creating new ones."),
+  "adopt-ca-cert": text(
+    "",
+    "PEM file of an existing CA, such as kubeadm's etcd/ca.crt, whose clients keep their files. It is never trusted for peers.",
+  ),
+  "adopt-ca-key": text(
+    "",
+    "PEM file with the private key of --adopt-ca-cert, which signs the members' serving certificates.",
+  ),
+  "adopt-root": list(
+    "",
+    "Common names of the adopted CA's certificates that get full access, as users with the root role.",
+  ),
+  "adopt-user": list(
+    "",
+    "Common names of the adopted CA's certificates that get the roles of the user with that name.",
+  ),
 } as const;
 
 export const joinFlags = {

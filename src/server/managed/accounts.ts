@@ -33,6 +33,11 @@ const olderMembers = {
     "cannot delete a user during an upgrade or downgrade, because an earlier release would let its certificates open a later user of " +
     "that name: upgrade all members first, or cancel the downgrade; until then, 'litectl user revoke-role' removes the user's access",
 };
+const hasAdoptedCa = {
+  code: Code.FAILED_PRECONDITION,
+  message:
+    "an earlier release would lock out the clients of the adopted CA: leave that CA with 'litectl cert rotate-ca' first",
+};
 
 export class Accounts implements AccountHooks {
   readonly #options: AccountsOptions;
@@ -68,9 +73,12 @@ export class Accounts implements AccountHooks {
     }, wait);
   }
 
-  /** An earlier release does not list the users that it deletes. */
+  /** An earlier release does not list the users that it deletes, and ignores an adopted CA. */
   async beforeDowngrade(wait: WaitOptions): Promise<void> {
-    await this.#options.store.change((document) => ({ ...document, listsAllDeleted: false }), wait);
+    await this.#options.store.change((document) => {
+      if (document.authorities.adopted !== undefined) throw new WireError(hasAdoptedCa);
+      return { ...document, listsAllDeleted: false };
+    }, wait);
   }
 
   /** The periodic sweep alone would leave an open connection a moment to use the new account. */

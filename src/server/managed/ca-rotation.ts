@@ -5,7 +5,7 @@
  * 2. Make them the current CAs, which revokes all join tokens. The members trust both generations. They present a new certificate with a
  *    bridge certificate from the previous CA, so that peers and clients that know only the previous CA accept it.
  * 3. Stop trusting the previous peer CA.
- * 4. On request, after the clients have new certificates, stop trusting the previous client CA.
+ * 4. On request, after the clients have new certificates, stop trusting the previous client CA, and an adopted CA.
  */
 import { Code, WireError } from "../../../proto/status.js";
 import { pause } from "../../base/async/cancellation.js";

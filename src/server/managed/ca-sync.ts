@@ -84,9 +84,10 @@ export class CaSync {
     return { generation: BigInt(generation), keys: withKeys ? [...keys] : [], oldClients };
   }
 
-  async #collectKeys({ current, next }: Authorities): Promise<readonly string[] | undefined> {
+  async #collectKeys({ current, next, adopted }: Authorities): Promise<readonly string[] | undefined> {
     const { replica, certificates } = this.#options;
     const needed = [current, ...(next === undefined ? [] : [next])].flatMap(({ peer, client }) => [peer, client]);
+    if (adopted !== undefined) needed.push(adopted.cert);
     const pick = (pool: readonly string[]): readonly string[] | undefined => {
       const keys = needed.flatMap((cert) => findKey(cert, pool) ?? []);
       return keys.length === needed.length ? keys : undefined;

@@ -3,6 +3,7 @@ import { isIP, isIPv6, SocketAddress } from "node:net";
 import { resolve } from "node:path";
 import { isWildcard } from "../../serving/listen/multiplexed-port.js";
 import { isSecureUrl, parseHost } from "../../serving/listen/urls.js";
+import type { NamedKeyPair } from "../../serving/tls/pem-files.js";
 import { buildConfig } from "../config/build-config.js";
 import type { ServerConfig } from "../config/config.js";
 import type { FlagName } from "../config/flags.js";
@@ -21,6 +22,14 @@ export interface InitConfig {
     | undefined;
   /** Path of an existing CA file. */
   readonly caKeys: string | undefined;
+  readonly adoption: Adoption | undefined;
+}
+
+interface Adoption {
+  readonly files: NamedKeyPair;
+  /** The common names that are accepted, and those of them that get the root role. */
+  readonly users: readonly string[];
+  readonly roots: readonly string[];
 }
 
 export interface JoinConfig {
@@ -212,7 +221,25 @@ function initConfig({ addresses, values }: Arguments): InitConfig {
     serves: !values["no-serve"],
     snapshot: snapshot === "" ? undefined : { path: resolve(snapshot), bumpRevision, skipsHashCheck },
     caKeys: caKeys === "" ? undefined : resolve(caKeys),
+    adoption: adoption(values),
   };
+}
+
+function adoption(values: ManagedValues): Adoption | undefined {
+  const { "adopt-ca-cert": cert, "adopt-ca-key": key, "adopt-root": roots } = values;
+  const users = [...new Set([...roots, ...values["adopt-user"]])];
+  if (cert === "" && key === "" && users.length === 0) return undefined;
+  if (cert === "" || key === "") throw new ConfigError("adopting a CA requires --adopt-ca-cert and --adopt-ca-key", 2);
+  if (values["ca-keys"] !== "")
+    throw new ConfigError("--adopt-ca-cert conflicts with --ca-keys, whose file includes an adopted CA", 2);
+  if (users.includes("") || (users.length === 0 && !values["password-auth"]))
+    throw new ConfigError(
+      "--adopt-ca-cert needs the common name of each client, which 'openssl x509 -noout -subject -in FILE' shows: use " +
+        "--adopt-root NAME for full access, or --adopt-user NAME for the roles of that user. Clients with passwords need --password-auth",
+      2,
+    );
+  const files = { cert: { flag: "--adopt-ca-cert", path: cert }, key: { flag: "--adopt-ca-key", path: key } };
+  return { files, users, roots };
 }
 
 function joinConfig({ addresses, values }: Arguments, config: ServerConfig, env: ConfigSources["env"]): JoinConfig {

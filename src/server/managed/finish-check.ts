@@ -4,7 +4,7 @@ import { truncateForLog } from "../../runtime/client-logging.js";
 import { getCommonName } from "../../serving/tls/certificate-names.js";
 import { issuedBy } from "./client-check.js";
 import type { OpenConnections } from "./open-connections.js";
-import { caId, hasExpired, normalizeSerial, type TrustDocument } from "./trust-document.js";
+import { adoptedUsers, caId, hasExpired, normalizeSerial, type TrustDocument } from "./trust-document.js";
 
 /** The refusal travels in a gRPC trailer, whose size clients limit. */
 const namesShownMax = 10;
@@ -79,9 +79,10 @@ function formatUser(user: string): string {
   return user === "" ? "(no common name)" : JSON.stringify(user);
 }
 
-function usersWithOldCertificates({ authorities, certificates }: TrustDocument, nowMs: number): readonly string[] {
+function usersWithOldCertificates(document: TrustDocument, nowMs: number): readonly string[] {
+  const { authorities, certificates } = document;
   const current = caId(authorities.current.client);
   const valid = certificates.filter((record) => !record.revoked && !hasExpired(record, nowMs));
   const renewed = new Set(valid.filter(({ ca }) => ca === current).map(({ user }) => user));
-  return valid.map(({ user }) => user).filter((user) => !renewed.has(user));
+  return [...valid.map(({ user }) => user), ...adoptedUsers(document)].filter((user) => !renewed.has(user));
 }

@@ -13,6 +13,7 @@ import { clientValidityMs, createClientPair, createKey, publicKeyOf, validFor } 
 import { systemClock } from "../../runtime/clock.js";
 import { silentLogger } from "../../runtime/logger.js";
 import { createMetrics } from "../../serving/metrics/definitions.js";
+import { readAdoptedCa } from "../../serving/tls/adopted-ca.js";
 import { defaultDialer } from "../../serving/tls/setup.js";
 import { PasswordThreads } from "../api/auth/passwords.js";
 import type { ServerConfig } from "../config/config.js";
@@ -49,7 +50,7 @@ class AlreadyInitialized extends BootstrapRefused {
 export const tokenFile = "join-token";
 export const adminFile = "admin.json";
 
-/** Rejects with BootstrapRefused, a storage or snapshot error, or the signal's reason. */
+/** Rejects with BootstrapRefused, TlsRefused, a storage or snapshot error, or the signal's reason. */
 export async function initCluster(options: ManagedOptions, init: InitConfig): Promise<void> {
   const { config, logger, signal } = options;
   const { dataDir } = config;
@@ -87,10 +88,13 @@ export async function initCluster(options: ManagedOptions, init: InitConfig): Pr
   }
 }
 
-async function openCas({ caKeys }: InitConfig): Promise<CaFile> {
+async function openCas({ caKeys, adoption }: InitConfig): Promise<CaFile> {
   if (caKeys === undefined) {
     const { peer, client } = await createCas(systemClock.wallMs());
-    return { generation: 1, current: { peer: peer.cert, client: client.cert }, keys: [peer.key, client.key] };
+    const own = { generation: 1, current: { peer: peer.cert, client: client.cert }, keys: [peer.key, client.key] };
+    if (adoption === undefined) return own;
+    const { key, cert, issuers } = readAdoptedCa(adoption.files, systemClock.wallMs());
+    return { ...own, adopted: { cert, issuers, users: adoption.users }, keys: [...own.keys, key] };
   }
   try {
     return readCaFile(caKeys);
@@ -141,7 +145,7 @@ async function prepareMember({ config, signal, onFatal }: ManagedOptions, cluste
     member.start();
     await member.replica.linearizableRead({ signal });
     await storeTrust(member.replica, cluster.document, { signal });
-    await enableAuthentication(member.replica, { signal });
+    await enableAuthentication(member.replica, cluster.init.adoption?.roots ?? [], { signal });
   } catch (error) {
     throw signal.aborted ? signal.reason : error;
   } finally {
@@ -195,8 +199,8 @@ async function storeTrust(replica: Replica, created: TrustDocument, wait: WaitOp
   await replica.proposeAsLeader({ $case: "trustSet", value }, wait);
 }
 
-/** Gives a new root user a password that nobody knows. A user without a password could not be given one later. */
-async function enableAuthentication(replica: Replica, wait: WaitOptions): Promise<void> {
+/** Gives a new root user a password that nobody knows. A user without a password could not be given one later. `roots` get the root role too. */
+async function enableAuthentication(replica: Replica, roots: readonly string[], wait: WaitOptions): Promise<void> {
   const run = (op: Auth["op"]): Promise<unknown> => replica.proposeAsLeader({ $case: "auth", value: { op } }, wait);
   const auth = replica.state.auth();
   const [hasUser, hasRole] = [auth.user("root") !== undefined, auth.role("root") !== undefined];
@@ -206,7 +210,11 @@ async function enableAuthentication(replica: Replica, wait: WaitOptions): Promis
       value: { name: "root", passwordHash: await unknownPassword(wait), noPassword: false },
     });
   if (!hasRole) await run({ $case: "roleAdd", value: { name: "root" } });
-  await run({ $case: "userGrantRole", value: { user: "root", role: "root" } });
+  for (const user of new Set(["root", ...roots])) {
+    if (replica.state.auth().user(user) === undefined)
+      await run({ $case: "userAdd", value: { name: user, passwordHash: "", noPassword: true } });
+    await run({ $case: "userGrantRole", value: { user, role: "root" } });
+  }
   await run({ $case: "enable", value: {} });
 }
 

@@ -2,16 +2,20 @@
  * A managed member's own certificates. The member signs them with the CA keys in its data directory, at every start and after half of their
  * validity. Renewal therefore needs no other member and no valid certificate. The certificates exist only in memory, so it needs no disk
  * space either.
+ *
+ * An adopted CA signs the certificate of the client port, for as long as that CA is valid. The chain then ends with a bridge from the
+ * cluster's own client CA, so that clients may trust either. A bridge in the other direction would violate a path length of 0.
  */
 import { X509Certificate } from "node:crypto";
 import { Mutex } from "../../base/async/mutex.js";
-import { type CaFile, caFilePath, currentCa, type PerCa } from "../../certificates/ca-file.js";
-import { issueCertificate, publicKeyOf } from "../../certificates/issue.js";
+import { adoptedCa, type CaFile, caFilePath, currentCa, type PerCa } from "../../certificates/ca-file.js";
+import { crossSign, issueCertificate, publicKeyOf } from "../../certificates/issue.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { Credentials, type PemContents } from "../../serving/tls/certificate-reload.js";
 import type { ServerConfig } from "../config/config.js";
 import type { ManagedConfig } from "./config.js";
+import { expirySeconds } from "./trust-document.js";
 
 export interface CertificateOptions {
   readonly config: ServerConfig;
@@ -25,6 +29,8 @@ export interface CertificateOptions {
 interface Issued {
   readonly ca: CaFile;
   readonly atMs: number;
+  /** When the adopted CA or one of its issuers expires. */
+  readonly adoptedUntilMs: number;
   readonly contents: PerCa<PemContents>;
 }
 
@@ -56,11 +62,13 @@ export class MemberCertificates {
     });
   }
 
-  /** Renews the certificates if half of their validity has passed, or if the clock was set back by as much. */
+  /** Renews the certificates if half of their validity has passed, if the clock was set back by as much, or if the adopted CA has expired. */
   renewIfDue(): Promise<void> {
     const { clock, logger, managed } = this.#options;
     return this.#issuing.run(async () => {
-      if (Math.abs(clock.wallMs() - this.#issued.atMs) < managed.certificateValidityMs / 2) return;
+      const [nowMs, { atMs, adoptedUntilMs }] = [clock.wallMs(), this.#issued];
+      const isSameIssuer = nowMs < adoptedUntilMs === atMs < adoptedUntilMs;
+      if (isSameIssuer && Math.abs(nowMs - atMs) < managed.certificateValidityMs / 2) return;
       this.#issued = await issue(this.#options, this.ca);
       const { validTo } = new X509Certificate(this.#issued.contents.peer.cert);
       logger.info("renewed this member's certificates", { "valid-to": new Date(validTo).toISOString() });
@@ -81,9 +89,14 @@ export class MemberCertificates {
 async function issue(options: CertificateOptions, ca: CaFile): Promise<Issued> {
   const { key, managed, clock } = options;
   const atMs = clock.wallMs();
+  const adoptedChain = ca.adopted === undefined ? [] : [ca.adopted.cert, ...ca.adopted.issuers];
+  const adoptedUntilMs = Math.min(...adoptedChain.map(expirySeconds)) * 1000;
   const forSide = async (side: keyof PerCa<unknown>): Promise<PemContents> => {
-    const issuer = currentCa(ca, side);
-    const previous = ca.previous?.[side];
+    const [own, previous] = [currentCa(ca, side), ca.previous?.[side]];
+    const foreign = side === "client" ? adoptedChain : [];
+    const root = atMs < adoptedUntilMs ? foreign.at(-1) : undefined;
+    const issuer = (root !== undefined && adoptedCa(ca)) || own;
+    const links = root === undefined ? [] : [...foreign.slice(0, -1), await crossSign(own, root)];
     const cert = await issueCertificate(issuer, {
       publicKey: publicKeyOf(key),
       commonName: undefined,
@@ -94,10 +107,10 @@ async function issue(options: CertificateOptions, ca: CaFile): Promise<Issued> {
       notAfterMs: Math.ceil((atMs + managed.certificateValidityMs) / 1000) * 1000,
     });
     return {
-      cert: Buffer.from(cert + (previous?.bridge ?? "")),
+      cert: Buffer.from([cert, ...links, previous?.bridge].join("")),
       key: Buffer.from(key),
-      ca: Buffer.from(issuer.cert + (previous?.cert ?? "")),
+      ca: Buffer.from([own.cert, previous?.cert, ...foreign].join("")),
     };
   };
-  return { ca, atMs, contents: { peer: await forSide("peer"), client: await forSide("client") } };
+  return { ca, atMs, adoptedUntilMs, contents: { peer: await forSide("peer"), client: await forSide("client") } };
 }

@@ -3,10 +3,12 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { isEncrypted } from "../../base/net/sockets.js";
+import type { Authorities } from "../../certificates/ca-file.js";
 import { unrevoked } from "../../certificates/lifetime.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ClientAccess } from "../../serving/grpc/handler-types.js";
 import type { Admission } from "../../serving/tls/acceptor.js";
+import { getCommonName } from "../../serving/tls/certificate-names.js";
 import { TlsDialer } from "../../serving/tls/dialer.js";
 import type { ClientIssuer } from "../member/client-certificates.js";
 import type { Security } from "../member/tls-setup.js";
@@ -30,12 +32,14 @@ export class PortSecurity {
   readonly clients: OpenConnections;
   readonly #peers: OpenConnections;
   readonly #certificates: MemberCertificates;
+  readonly #allowsPasswords: boolean;
   /** Undefined while the member is opening its data. */
   #member: AttachedMember | undefined;
   #checked: { readonly document: TrustDocument; readonly check: ClientCheck } | undefined;
 
   constructor(certificates: MemberCertificates, logger: Logger, allowsPasswords: boolean) {
     this.#certificates = certificates;
+    this.#allowsPasswords = allowsPasswords;
     this.clients = new OpenConnections(logger);
     this.#peers = new OpenConnections(logger);
     // Peers are identified by their keys, so their source addresses are not checked. NAT and slow DNS updates would fail that check.
@@ -68,7 +72,12 @@ export class PortSecurity {
       wasRotated: () => this.#member?.trustDocument()?.rotatedSeconds !== undefined,
       isDeleted: (user) => this.#member?.isDeleted(user) === true,
     };
-    this.security = { clients, peers: { admission, dialer, provenId }, issuer, accessOf };
+    this.security = {
+      clients,
+      peers: { admission, dialer, provenId },
+      issuer,
+      accessOf: (socket) => accessOf(socket, certificates.ca),
+    };
   }
 
   attach(member: AttachedMember): void {
@@ -92,15 +101,19 @@ export class PortSecurity {
     const document = this.#member?.trustDocument();
     // Only an https metrics port accepts connections before a joining member has its first snapshot.
     if (document === undefined) return "this member has not received the list of revoked certificates yet";
-    if (this.#checked?.document !== document) this.#checked = { document, check: createClientCheck(document) };
+    if (this.#checked?.document !== document)
+      this.#checked = { document, check: createClientCheck(document, this.#allowsPasswords) };
     return this.#checked.check(certificate);
   }
 }
 
-/** Only the flags `--insecure-plaintext` and `--password-auth` let a client without a certificate get this far. */
-function accessOf(socket: Socket): ClientAccess | undefined {
+/** Only the flags `--insecure-plaintext` and `--password-auth` let a client without a certificate, or with a nameless one of the adopted CA, get this far. */
+function accessOf(socket: Socket, { adopted }: Authorities): ClientAccess | undefined {
   if (!isEncrypted(socket)) return "insecure";
-  return (socket as TLSSocket).getPeerX509Certificate() === undefined ? "password" : undefined;
+  const certificate = (socket as TLSSocket).getPeerX509Certificate();
+  if (certificate === undefined) return "password";
+  const isNameless = adopted !== undefined && getCommonName(certificate) === undefined;
+  return isNameless && issuedBy([adopted.cert])(certificate) ? "password" : undefined;
 }
 
 function provenId({ publicKey }: X509Certificate): bigint {

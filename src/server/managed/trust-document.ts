@@ -51,8 +51,13 @@ export function fingerprintOf({ fingerprint256 }: X509Certificate): string {
   return fingerprint256.replaceAll(":", "").slice(0, 32);
 }
 
-export function publicPart({ generation, current, next, previous }: CaFile): Authorities {
-  return { generation, current, next, previous };
+export function publicPart({ generation, current, next, previous, adopted }: CaFile): Authorities {
+  return { generation, current, next, previous, adopted };
+}
+
+/** Returns the names that the adopted CA's certificates may have. Deleting a user removes its name for good. */
+export function adoptedUsers({ authorities, accounts = [] }: TrustDocument): readonly string[] {
+  return authorities.adopted?.users.filter((name) => !accounts.some(({ user }) => user === name)) ?? [];
 }
 
 /** Returns a serial number in lower-case hexadecimal, without colons and leading zeros. */

@@ -17,6 +17,7 @@ import { createToken, formatToken } from "./join-token.js";
 import type { MemberCertificates } from "./member-certificates.js";
 import type { OpenConnections } from "./open-connections.js";
 import {
+  adoptedUsers,
   type CertificateRecord,
   caId,
   certificateRecord,
@@ -187,6 +188,7 @@ function assertSurvivesRotation(own: X509Certificate, { authorities, certificate
   const ownFingerprint = fingerprintOf(own);
   if (authorities.previous !== undefined || certificates.some(({ fingerprint }) => fingerprint === ownFingerprint))
     return;
+  if (issuedBy([authorities.adopted?.cert])(own)) return;
   throw precondition(
     "the cluster has no record of your certificate, so a rotation would end it at once: get one with 'litectl cert issue' first",
   );
@@ -197,7 +199,8 @@ async function trustStatus(
   _request: trust.TrustStatusRequest,
   { context }: Requester,
 ) {
-  const { authorities, rotatedSeconds = 0, tokens, certificates } = await store.latest(context);
+  const document = await store.latest(context);
+  const { authorities, rotatedSeconds = 0, tokens, certificates } = document;
   const isValid = (record: TokenRecord | CertificateRecord): boolean => !hasExpired(record, clock.wallMs());
   const currentId = caId(authorities.current.client);
   const auth = replica.state.auth();
@@ -213,6 +216,8 @@ async function trustStatus(
     peerCa: authorities.current.peer,
     rotationStartedSeconds: BigInt(authorities.previous === undefined ? 0 : rotatedSeconds),
     checksConnections: true,
+    adoptedCa: authorities.adopted?.cert ?? "",
+    adoptedUsers: [...adoptedUsers(document)],
   };
 }
 

@@ -78,11 +78,15 @@ export function checkPair({ cert, key }: NamedKeyPair, bytes: { readonly cert: B
   return leaf;
 }
 
-function parsePrivateKey({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
+/** Throws {@link TlsRefused}. */
+export function parsePrivateKey({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
   try {
-    return createPrivateKey(bytes);
+    // Without a passphrase, OpenSSL would prompt for one.
+    return createPrivateKey({ key: bytes, passphrase: "" });
   } catch {
-    const why = bytes.includes("ENCRYPTED") ? "the key is encrypted" : "the file contains no PEM private key";
+    const why = bytes.includes("ENCRYPTED")
+      ? "the key is encrypted; decrypt it with 'openssl pkey -in FILE -out NEW-FILE'"
+      : "the file contains no PEM private key";
     throw new TlsRefused(`${flag}=${path} cannot be used: ${why}`);
   }
 }

@@ -1,7 +1,7 @@
 /** The CAs and member certificates that a machine with a wrong clock creates. */
 import { X509Certificate } from "node:crypto";
 import { expect, it } from "vitest";
-import { createKey, dayMs } from "../../../src/certificates/issue.js";
+import { createCa, createKey, dayMs, validFor } from "../../../src/certificates/issue.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
@@ -39,3 +39,34 @@ it.each([
     expect(inUse()).toEqual([true, true]);
   },
 );
+
+it("serves with the cluster's own CA while the adopted CA is expired, so that root can still connect", async () => {
+  let nowMs = Date.now();
+  const { peer, client } = await createCas(nowMs);
+  const adopted = await createCa("adopted", validFor(dayMs, nowMs));
+  const certificates = await MemberCertificates.open(
+    {
+      config: defaultConfig(),
+      managed: { hosts: ["localhost"], certificateValidityMs: 90 * dayMs },
+      key: createKey(),
+      clock: { ...systemClock, wallMs: () => nowMs },
+      logger: silentLogger,
+    },
+    {
+      generation: 1,
+      current: { peer: peer.cert, client: client.cert },
+      adopted: { cert: adopted.cert, issuers: [], users: [] },
+      keys: [peer.key, client.key, adopted.key],
+    },
+  );
+  for (const [days, issuer] of [
+    [0, adopted],
+    [2, client],
+    [-2, adopted],
+  ] as const) {
+    nowMs += days * dayMs;
+    await certificates.renewIfDue();
+    const [leaf] = certificates.credentials.client.current().chain;
+    expect(leaf?.verify(new X509Certificate(issuer.cert).publicKey)).toBe(true);
+  }
+});

@@ -52,7 +52,7 @@ describe("at startup", () => {
     [
       "an encrypted key",
       () => ({ key: issuer.write("x.key", encryptedKey()) }),
-      /cannot be used: the key is encrypted$/,
+      /cannot be used: the key is encrypted; decrypt it with/,
     ],
     [
       "the key of another certificate",

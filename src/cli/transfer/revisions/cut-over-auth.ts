@@ -39,7 +39,11 @@ export async function planAuth(move: Move, signal: AbortSignal): Promise<AuthPla
   const [here, there] = [await readState(source, signal), await readState(destination, signal)];
   const isEnabled = here.stored?.enabled === true;
   if (isEnabled !== (there.stored?.enabled === true))
-    throw refusal(`authentication is enabled only at the ${isEnabled ? "source" : "destination"}: make that equal`);
+    throw refusal(
+      isEnabled
+        ? "authentication is enabled only at the source: make that equal"
+        : "authentication is enabled only at the destination: make that equal, name a client that keeps its full access with --client-cert",
+    );
   if (isEnabled) await checkLogin(move, here);
   const steps = [...(await passwordSteps(destination, here, there)), ...(await recordSteps(destination, here, there))];
   const hasStatus = here.stored !== undefined && (await isNewerThan34(source));

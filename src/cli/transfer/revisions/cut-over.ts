@@ -10,15 +10,15 @@ import { formatCount } from "../../../base/text/format-numbers.js";
 import { isEtcdError } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
 import { writeError } from "../../terminal/streams.js";
-import { type AuthPlan, planAuth } from "./cut-over-auth.js";
+import type { AuthPlan } from "./cut-over-auth.js";
+import { type AccessPlan, planAccess } from "./cut-over-clients.js";
 import { moveErrorText, restartAdvice } from "./move-errors.js";
 import { guardLockId, type Move, mirrorLockId, NotACopy } from "./moving-cluster.js";
 import { isLocked } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
 import { checkSourceFence, guardReason, type SourceFence } from "./source-fence.js";
 
-export interface CutOverPlan {
-  readonly skipsAuth: boolean;
+export interface CutOverPlan extends AccessPlan {
   readonly trustsClients: boolean;
   readonly isDryRun: boolean;
   /** Throws unless the user agrees. */
@@ -86,7 +86,7 @@ export class CutOver {
     try {
       await step(this.mirror.prepare());
       // This step deletes its snapshots when it is interrupted.
-      auth = plan.skipsAuth ? undefined : await planAuth(this.move, signal);
+      auth = await planAccess(this.move, plan, signal);
       kind = await step(checkSourceFence(this.move.source, alarms, plan.trustsClients));
       await step(this.findMirror(kind));
     } catch (error) {

@@ -11,6 +11,7 @@ import { canPrompt, requireConfirmation } from "../../terminal/prompts.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 import { forEach } from "../mirror-leases.js";
 import { CutOver } from "./cut-over.js";
+import type { AccessPlan } from "./cut-over-clients.js";
 import { Guard } from "./guard.js";
 import { LagMeter } from "./lag-meter.js";
 import { describeSilence, moveErrorText, restartAdvice } from "./move-errors.js";
@@ -18,11 +19,10 @@ import { isTransient, type Move, MovingCluster, mirrorLockId } from "./moving-cl
 import { isLocked } from "./replay-lock.js";
 import { RevisionMirror } from "./revision-mirror.js";
 
-export interface MovePlan {
+export interface MovePlan extends AccessPlan {
   readonly opsMax: number;
   readonly cutsOver: boolean;
   readonly liftsFence: boolean;
-  readonly skipsAuth: boolean;
   readonly trustsClients: boolean;
   readonly isDryRun: boolean;
   readonly isConfirmed: boolean;

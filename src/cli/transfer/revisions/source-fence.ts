@@ -41,7 +41,7 @@ export async function guardReason(
 }
 
 /** etcd 3.4 has no AuthStatus call, but a login reports whether authentication is enabled. */
-async function hasAuthentication(source: MovingCluster): Promise<boolean> {
+export async function hasAuthentication(source: MovingCluster): Promise<boolean> {
   try {
     await source.raw.auth.authenticate({}, source.call());
   } catch (error) {
