@@ -6,7 +6,8 @@ import { inShell, litecd, litectl, type Program } from "../support/member.js";
 import { type Step, type Substitutions, Terminal } from "./transcript.js";
 
 export class Sandbox implements AsyncDisposable {
-  private readonly directory: string;
+  /** Deleted after the terminals have closed. */
+  readonly directory: string;
   private readonly home: string;
   private readonly terminals = new Map<string, Terminal>();
   private readonly variables: Record<string, string> = {};
@@ -43,10 +44,18 @@ export class Sandbox implements AsyncDisposable {
 
   /**
    * Runs each step in its terminal, and rejects if the output differs from the guide's. At the end, the main terminal's command must
-   * finish by itself; servers and watches that still run in named terminals are interrupted.
+   * finish by itself; servers and watches that still run in named terminals are interrupted. `before` does what the guide describes
+   * only in words.
    */
-  async run(steps: readonly Step[], substitutions: Substitutions): Promise<void> {
-    for (const step of steps) await this.terminal(step.terminal).run(step, substitutions);
+  async run(
+    steps: readonly Step[],
+    substitutions: Substitutions,
+    before?: (step: Step) => Promise<void>,
+  ): Promise<void> {
+    for (const step of steps) {
+      await before?.(step);
+      await this.terminal(step.terminal).run(step, substitutions);
+    }
     await this.terminals.get("")?.waitForExit(substitutions);
     for (const terminal of this.terminals.values()) await terminal.interrupt();
   }

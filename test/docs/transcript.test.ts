@@ -6,7 +6,8 @@ import { ManagedCluster } from "../support/managed.js";
 import { etcdIn, litecd, Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { runCopyingGuide, runMovingGuide } from "./moving.js";
+import { runCopyingGuide } from "./moving.js";
+import { runMovingGuide } from "./moving-guide.js";
 import { readPage, writtenPages } from "./pages.js";
 import { Sandbox } from "./sandbox.js";
 import { parseSteps, Substitutions } from "./transcript.js";
@@ -43,7 +44,7 @@ it.for(sessions)("docs/%s shows the real output", { timeout: 300_000 }, async ([
   skip(steps.some(({ input }) => /\bjq /.test(input ?? "")) && !isInstalled("jq"), "jq is not installed");
   skip(name === "guides/backup.md" && !isInstalled("age-keygen"), "age is not installed");
   await using sandbox = await Sandbox.create();
-  if (name === "guides/moving.md") return await runMovingGuide(sandbox, steps);
+  if (name === "guides/moving.md") return await runMovingGuide(sandbox);
   if (name === "guides/copying.md")
     return await runCopyingGuide(sandbox, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
   if (name === "guides/etcd-flags.md") return await sandbox.run(steps, await clusterAddresses());

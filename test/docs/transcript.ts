@@ -204,10 +204,14 @@ export class Terminal {
   }
 
   private async until(condition: () => boolean): Promise<void> {
-    const deadline = setTimeout(() => this.wake(), timeoutMs);
-    const endMs = performance.now() + timeoutMs;
+    // A timer may fire slightly before a clock shows its time, so the loop must not consult one.
+    const timeout = { isOver: false };
+    const deadline = setTimeout(() => {
+      timeout.isOver = true;
+      this.wake();
+    }, timeoutMs);
     try {
-      while (!condition() && performance.now() < endMs) await new Promise<void>((resolve) => (this.wake = resolve));
+      while (!condition() && !timeout.isOver) await new Promise<void>((resolve) => (this.wake = resolve));
     } finally {
       clearTimeout(deadline);
     }
