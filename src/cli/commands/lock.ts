@@ -26,7 +26,7 @@ export default class Lock extends BaseCommand<typeof Lock> {
   static override isDestructive = false;
   static override examples = [
     "litectl lock deploy -- make deploy",
-    "litectl lock migration --wait 0 --ttl 60 -- psql < migration.sql",
+    "litectl lock migration --wait 0 --ttl 60 -- psql -1 -f migration.sql",
   ];
   static override args = { lockname: Args.string({ required: true }), "exec-command": Args.string() };
   static override flags = {
