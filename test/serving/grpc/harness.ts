@@ -84,6 +84,7 @@ const serviceNames = [
   "trust",
   "backup",
   "clients",
+  "move",
 ];
 
 function withEmptyServices(services: PartialServices): Services {
