@@ -81,8 +81,8 @@ it.each([
 it.each([
   [[fenceId(7)], "The cluster is fenced by a cutover that has not finished"],
   [[fenceId(7), movedId(5n)], "The cluster is fenced, because its data has moved"],
-  [[fenceId(7), 1n], "Alarm CORRUPT on"],
-])("distinguishes the fence of a cutover from corruption: %#", (ids, text) => {
+  [[fenceId(7), 1n], "The cluster is fenced by a cutover", "Alarm CORRUPT on"],
+])("distinguishes the fence of a cutover from corruption: %#", (ids, ...texts: string[]) => {
   const alarms = ids.map((memberId) => ({ alarm: "CORRUPT", member: "m1", memberId }));
-  expect(alertsFor([{}], alarms)).toMatchObject([{ what: expect.stringContaining(text) }]);
+  expect(alertsFor([{}], alarms)).toMatchObject(texts.map((text) => ({ what: expect.stringContaining(text) })));
 });
