@@ -13,7 +13,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus, watchCancelReason } from "../../../proto/status.js";
 import { onAbort } from "../../base/async/abort.js";
-import { abortErrorOr, yieldToEventLoop } from "../../base/async/cancellation.js";
+import { abortErrorOr, pause, yieldToEventLoop } from "../../base/async/cancellation.js";
 import { WakeUp } from "../../base/async/wake-up.js";
 import { rangeToInterval } from "../../base/keys/keys.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -67,6 +67,8 @@ async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<W
   const { deps, context, finish } = call;
   const { hub, clock, replica, guard } = deps;
   const check = (): void => assertNotMoved(replica, context);
+  // Some clients, such as Patroni, retry a refused watch without any delay.
+  if (replica.state.moved() !== undefined) await pause(clock, 500);
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled, check });
   /** Stands for the next message with shared events. */
   let holder = {};

@@ -92,6 +92,16 @@ describe("the users of a cutover", () => {
     expect(logins.filter((_, at) => results[at])).toEqual(["ann:new", "bøb:his"]);
   });
 
+  it("keep the root role, which the source may have granted without adding it", async () => {
+    await using moving = await Moving.start("etcd", "litecd", enableAuth, asRoot);
+    const { auth } = moving.source.client.raw;
+    await auth.authDisable({});
+    await auth.roleDelete({ role: "root" });
+    await auth.userGrantRole({ user: "root", role: "root" });
+    await auth.authEnable({});
+    expect((await moving.cutOver("--trusted-clients")).stderr).not.toContain("delete the role");
+  });
+
   it("are never sent to etcd 3.4 as hashes", async () => {
     await using moving = await Moving.start("litecd", "etcd 3.4", enableAuth, asRoot);
     await moving.source.client.raw.auth.userChangePassword({ name: "ann", password: "new" });
@@ -234,7 +244,7 @@ describe("a cutover", () => {
     expect((await moving.cutOver()).stdout).toContain("Cut over at revision 2 in an earlier run");
     expect((await ended(moving.mirror())).stdout).toContain("The source has moved at revision 2");
     await client.compact(3n);
-    expect(await moving.refusal()).toContain("was cut over at revision 2, and stays fenced");
+    expect(await moving.refusal()).toContain("was cut over, and stays fenced at revision 2");
     expect([await acceptsWrites(moving.source), await client.leases.list()]).toEqual([false, [id]]);
     expect((await ended(moving.litectl(["doctor"]))).stdout).toContain("Do not disarm the alarm");
     expect((await moving.succeed(["alarm", "list"])).stderr).toContain("its data has moved to another cluster");

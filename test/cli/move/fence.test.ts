@@ -87,6 +87,20 @@ describe("the guard of an etcd cluster", () => {
     ]);
   });
 
+  it("takes neither a new leader nor the reverse mirror for a client", async () => {
+    await using moving = await fromEtcd({ size: 3 });
+    const { source, destination } = moving;
+    const { id } = await source.client.leases.grant(60, { keepAlive: false });
+    const guard = await guarded(moving);
+    await destination.client.leases.revoke(id);
+    const restarted = source.cluster.members.slice(1);
+    await Promise.all(restarted.map((member) => member.stop()));
+    await Promise.all(restarted.map((member) => member.start()));
+    moving.swap();
+    await moving.follow("--lift-fence", "--yes");
+    expect([(await ended(guard)).exit, guard.stderr]).toEqual([0, ""]);
+  });
+
   it("keeps renewing while the old cluster only times out", async () => {
     await using moving = await fromEtcd();
     await moving.source.client.put("held", "1", { lease: await moving.source.client.leases.grant(4) });

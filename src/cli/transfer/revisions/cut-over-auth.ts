@@ -165,7 +165,8 @@ async function recordSteps(destination: MovingCluster, here: AuthState, there: A
     });
   }
   const { auth } = destination.raw;
-  const atSource = new Set(here.records.map(({ kind, name }) => `${kind} ${name}`));
+  // etcd lets a user have the root role although that role was never added.
+  const atSource = new Set(["role root", ...here.records.map(({ kind, name }) => `${kind} ${name}`)]);
   for (const { kind, name } of there.records.filter((record) => !atSource.has(`${record.kind} ${record.name}`))) {
     const run = () =>
       kind === "user"

@@ -1,5 +1,6 @@
 /** Refuses a cutover that would lock out a named client: the one of `--client-cert`, or a name of the destination's adopted CA. */
 import { isIPv6 } from "node:net";
+import { Code } from "../../../../proto/status.js";
 import { checkCertificateFiles } from "../../../admin/connection/certificate-files.js";
 import { certificateFacts, certificatesIn, readInputFile } from "../../../admin/credentials/certificate-facts.js";
 import { trustService } from "../../../admin/credentials/trust-calls.js";
@@ -45,6 +46,9 @@ export async function planAccess(move: Move, plan: AccessPlan, signal: AbortSign
   const [wasOpen, isOpen] = [await isAuthDisabled(source), await isAuthDisabled(destination)];
   const skipsAuth = plan.skipsAuth || (client !== undefined && wasOpen && !isOpen);
   const auth = skipsAuth ? undefined : await planAuth(move, signal);
+  const run = async (): Promise<void> => client && tryClient(destination, client, { needsRoot: wasOpen, signal });
+  // A role would not help a certificate that the destination refuses.
+  await run();
   for (const name of isOpen ? [] : new Set([...adopted, client?.user ?? ""].filter(Boolean))) {
     const [here, there] = [await hasRole(source, name), await hasRole(destination, name)];
     if ((skipsAuth ? there : here) || !(wasOpen || here || there)) continue;
@@ -56,8 +60,6 @@ export async function planAccess(move: Move, plan: AccessPlan, signal: AbortSign
     );
   }
   if (client === undefined) return auth;
-  const run = (): Promise<void> => tryClient(destination, client, { needsRoot: wasOpen, signal });
-  await run();
   await writeError(
     `The client ${goQuote(client.user)} can connect to every member as ${client.host}${wasOpen ? ", with full access" : ""}.`,
   );
@@ -70,7 +72,10 @@ async function adoptedUsers(cluster: MovingCluster): Promise<readonly string[]> 
     return (await trustService(cluster.raw).trustStatus({}, cluster.call())).adoptedUsers;
   } catch (error) {
     // A cluster whose authentication is disabled shows its CAs only to root's certificate, but it has no roles to lose.
-    if (isEtcdError(error, "Unsupported") || isEtcdError(error, "PermissionDenied")) return [];
+    if (isEtcdError(error, "PermissionDenied")) return [];
+    // The cluster is etcd, or was not created with litecd init.
+    if (isEtcdError(error, "Unsupported") || (isEtcdError(error) && error.grpcStatus === Code.FAILED_PRECONDITION))
+      return [];
     throw error;
   }
 }

@@ -114,7 +114,7 @@ export class CutOver {
     if (reason !== undefined)
       throw new Failure(
         ExitCode.Error,
-        `${reason}, so a mirror must stay as its guard: start this command without --cut-over in another terminal, and leave it running`,
+        `${reason}, so a mirror must stay as its guard: start this command without --cut-over in another terminal, or resume it if it is suspended`,
       );
   }
 
@@ -316,12 +316,14 @@ export class CutOver {
   private async repeatReport(fences: readonly bigint[]): Promise<void> {
     const [revision, there] = await Promise.all([this.move.source.revision(), this.move.destination.header()]);
     const refusal = (problem: string): Failure =>
-      new Failure(ExitCode.Error, `the source was cut over at revision ${revision}, and stays fenced. ${problem}`);
+      new Failure(ExitCode.Error, `the source was cut over, and stays fenced at revision ${revision}. ${problem}`);
     if (!fences.includes(movedId(there?.clusterId ?? 0n)))
       throw refusal("Its data has moved to another cluster than this destination.");
     const isEqual = await this.mirror.check.upTo(revision).catch((error: unknown) => {
       if (error instanceof NotACopy || isEtcdError(error, "FutureRev"))
-        throw refusal("The destination has lost that revision.");
+        throw refusal(
+          "The destination lacks that revision: either the source has accepted writes since, or the destination has lost data.",
+        );
       throw error;
     });
     if (!isEqual)

@@ -23,8 +23,8 @@ const reportMs = 5_000;
 interface OldLease {
   /** False once the source has reported that the lease has run out. */
   isAlive: boolean;
-  /** When the lease would expire without a renewal. An election extends all leases, so this holds only within a Raft term. */
-  expiry?: { readonly atMs: number; readonly term: bigint };
+  /** When the lease would expire without a renewal, and how often it has been extended, within one Raft term. */
+  expiry?: { readonly atMs: number; readonly term: bigint; readonly extensions: number };
   /** Whether a client has renewed the lease since the cutover, and it has not run out since. */
   isRenewed: boolean;
 }
@@ -155,15 +155,10 @@ export class Guard {
     await forEach([...this.leases.keys()], async (ID) => {
       const lease = this.leases.get(ID) as OldLease;
       const askedMs = performance.now();
-      const { header, TTL } = await this.move.source.raw.lease.leaseTimeToLive({ ID }, call);
-      if (header?.clusterId !== clusterId) return;
-      const ttlMs = Number(TTL) * 1_000;
-      const isSameTerm = lease.expiry?.term === header.raftTerm;
-      const isExtended = isSameTerm && askedMs + ttlMs > (lease.expiry?.atMs ?? 0);
-      // A TTL is rounded down to whole seconds.
-      if (!isSameTerm || isExtended) lease.expiry = { atMs: performance.now() + ttlMs + 1_000, term: header.raftTerm };
-      lease.isAlive = TTL > 0n;
-      lease.isRenewed = lease.isAlive && (lease.isRenewed || isExtended);
+      const { header, TTL, grantedTTL } = await this.move.source.raw.lease.leaseTimeToLive({ ID }, call);
+      // A member that is not the leader yet reports a TTL of centuries.
+      if (header?.clusterId !== clusterId || TTL > grantedTTL + 3_600n) return;
+      observe(lease, { ttlMs: Number(TTL) * 1_000, term: header.raftTerm, askedMs });
       if (!(await this.mirror.leases.keep(ID, lease.isAlive)) && lease.isRenewed)
         await this.fail(
           `a client renews lease ${hexId(ID)} at the old cluster, but its copy has ended, so its locks may have two holders: stop that client or the old cluster`,
@@ -213,6 +208,16 @@ export class Guard {
       last = text;
     }
   }
+}
+
+/** A new leader extends every lease once, so only a second extension in one term shows a client. */
+function observe(lease: OldLease, { ttlMs, term, askedMs }: { ttlMs: number; term: bigint; askedMs: number }): void {
+  const before = lease.expiry?.term === term ? lease.expiry : undefined;
+  // A TTL is rounded down to whole seconds.
+  if (before === undefined || askedMs + ttlMs > before.atMs)
+    lease.expiry = { atMs: performance.now() + ttlMs + 1_000, term, extensions: (before?.extensions ?? -1) + 1 };
+  lease.isAlive = ttlMs > 0;
+  lease.isRenewed = lease.isAlive && (lease.isRenewed || (lease.expiry?.extensions ?? 0) >= 2);
 }
 
 function lostWrites(when: string): string {

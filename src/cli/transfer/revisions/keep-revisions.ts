@@ -31,6 +31,8 @@ export interface MovePlan extends AccessPlan {
 const sampleMs = 1_000;
 /** A cutover waits for the mirror to notice its end. */
 const alarmsMs = 200;
+/** The time in which a guard normally notices that its fence is being lifted. */
+const guardEndMs = 1_000;
 /** Interval between the lines on stdout. A terminal shows the lag continuously instead. */
 const lineMs = 10_000;
 
@@ -101,16 +103,17 @@ async function liftFence(
 ): Promise<void> {
   const isSealed = await old.fence.isSealed();
   await checkLeasesAlive(old);
-  await (isSealed ? mirror.check.latest() : mirror.prepare());
+  await mirror.check.latest();
   await confirm("Lift the destination's fence, so that any client that can still reach it can write to it");
-  await old.fence.dismissGuard();
-  await checkLeasesAlive(old);
   if (isSealed) {
     // Leases can be renewed only without the seal, and must not expire until they are.
     await old.fence.raise(fenceId(1), false);
     await old.fence.lift(isMoved);
-    await mirror.prepare();
   }
+  // A guard that has not ended yet would take the mirror's renewals for those of a client.
+  const renewing = sleep(isSealed ? 0 : guardEndMs, undefined).then(() => mirror.prepare());
+  await Promise.all([old.fence.dismissGuard(), renewing]);
+  await checkLeasesAlive(old);
   await old.fence.lift(isFence);
 }
 
