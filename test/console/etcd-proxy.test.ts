@@ -140,7 +140,7 @@ it("the console lists changes behind etcd's proxy, and reports only real problem
   });
   const { memberId: memberID } = (await setup.client.put("q", "2")).header;
   await setup.client.raw.maintenance.alarm({ action: 1, alarm: 1, memberID });
-  await expectAlerts([{ what: expect.stringMatching(/^Storage quota exceeded/) }]);
+  await expectAlerts([{ what: expect.stringMatching(/has an active NOSPACE alarm/) }]);
   await setup.member.dispose();
   await expectAlerts([{ level: "critical", what: expect.stringMatching(/^The gRPC proxy responds, but/) }]);
 });

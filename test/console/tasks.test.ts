@@ -183,11 +183,11 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     await page.unroute("**/cluster");
     await third?.stop();
     const banner = page.getByRole("banner");
-    await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();
+    await banner.getByText("m3 is not responding").waitFor();
     await fixture.audit();
     await second?.stop();
-    await banner.getByText("Only 1 of 3 members is reachable, but a quorum needs 2: writes are unavailable").waitFor();
-    await banner.getByText("Restart m2 and m3.").waitFor();
+    await banner.getByText("1 of 3 voters is responding; a quorum needs 2").waitFor();
+    await banner.getByText("Restart the missing members.").waitFor();
     expect(await page.getByRole("alert").count()).toBe(1);
     await fixture.audit();
     await press(/^litectl doctor/);

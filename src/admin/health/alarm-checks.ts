@@ -19,10 +19,6 @@ import type { Facts, Finding, MemberFacts, Outcome } from "./types.js";
 
 type AlarmHelp = Pick<Finding, "meaning" | "help">;
 
-/**
- * Returns the advice for a NOSPACE alarm. The alarm does not record its cause. It normally means that the quota was exceeded, but older
- * versions of litecd also raised it for a nearly full disk.
- */
 function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   // The other members clear the alarm of a member that is removed or down.
   if ((member !== undefined && isResponding(member) ? [member] : facts.members).some(hasAutoMaintenance)) {
@@ -35,10 +31,8 @@ function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
   if (share?.kind === "known" && share.value === undefined) {
     return {
-      meaning:
-        `${refusal} The member's database is well below its quota: either the database has shrunk since the alarm, or an older ` +
-        `litecd version raised the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
-      help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
+      meaning: `${refusal} The member's database is well below its quota: the database has shrunk since the alarm.${describeLargestPrefixes(facts)}`,
+      help: "Run 'litectl alarm disarm'.",
     };
   }
   return {
@@ -64,13 +58,22 @@ const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | un
  * member lists all alarms in that field, in protobuf text format.
  */
 function alarm(facts: Facts): Outcome {
-  const texts = statuses(facts).flatMap(([, { errors }]) => errors);
+  const raised = statuses(facts).flatMap(([, { errors }]) =>
+    errors.flatMap((text) => {
+      const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
+      return kind === undefined ? [] : { kind, id: BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0) };
+    }),
+  );
+  return found(...describeAlarms(raised, facts));
+}
+
+export function describeAlarms(
+  raised: readonly { readonly kind: string; readonly id: bigint }[],
+  facts: Facts,
+): readonly Finding[] {
   const alarms = new Map<string, Finding>();
   const fences: bigint[] = [];
-  for (const text of texts) {
-    const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
-    if (kind === undefined) continue;
-    const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
+  for (const { kind, id } of raised) {
     if (isFence(id)) {
       fences.push(id);
       continue;
@@ -88,7 +91,7 @@ function alarm(facts: Facts): Outcome {
   const meaning =
     "No data is corrupt. The cluster refuses writes with a CORRUPT alarm, and its reads and watches fail or may be stale.";
   if (fence !== undefined) alarms.set("fence", { level: "critical", ...fence, meaning });
-  return found(...alarms.values());
+  return [...alarms.values()];
 }
 
 export const alarmChecks: readonly Check[] = [{ name: "alarm", needs: "api", run: withStatus(alarm) }];

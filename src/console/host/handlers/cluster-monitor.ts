@@ -25,7 +25,6 @@ import type {
 } from "../../cluster-messages.js";
 import { describeError, isOutage } from "../request-context.js";
 import {
-  type Alarms,
   backupAlerts,
   buildAlerts,
   buildProxyAlerts,
@@ -179,13 +178,12 @@ export class ClusterMonitor implements Disposable {
         sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
         // Take the first sample after only 100 ms, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
-        const pendingMeasurement = sampler.measure();
-        const [measurement, alarms] = await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)]);
+        const measurement = await sampler.measure();
         const hasQuorum = measurement.members.some(({ readMs }) => readMs !== undefined);
         if (hasQuorum) void this.refreshBackup(backups, measurement.members);
         else this.backup = undefined;
         this.certificates = hasQuorum ? certificates.view(measurement.members) : [];
-        this.record(measurement, alarms);
+        this.record(measurement);
         this.problem = undefined;
         this.proxyAlerts = undefined;
       } catch (error) {
@@ -220,7 +218,13 @@ export class ClusterMonitor implements Disposable {
         () => undefined,
         (error: unknown) => (isOutage(error) ? describeError(error) : undefined),
       ),
-      this.alarms(Promise.resolve({ members: [] })),
+      // The SDK's names are in lower case, and findings use those of etcd.
+      this.cluster.client.maintenance
+        .alarms({ timeoutMs: intervalMs })
+        .then(
+          (raised) => raised.map(({ alarm, memberId }) => ({ kind: alarm.toUpperCase(), id: memberId })),
+          describeError,
+        ),
     ]);
     this.latest = undefined;
     this.problem = problem;
@@ -238,27 +242,14 @@ export class ClusterMonitor implements Disposable {
     return describeLostQuorum(await Promise.all(reports));
   }
 
-  /** Returns the active alarms, or the error message if the request fails. Listing alarms needs a quorum. */
-  private async alarms(pendingMeasurement: Promise<Pick<Measurement, "members">>): Promise<Alarms> {
-    const { maintenance } = this.cluster.client;
-    const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(describeError);
-    if (typeof alarms === "string") return alarms;
-    const { members } = await pendingMeasurement;
-    return alarms.map(({ alarm, memberId }) => {
-      const member = memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
-      // The SDK's names are in lower case, and alerts use those of etcd.
-      return { alarm: alarm.toUpperCase(), member, memberId };
-    });
-  }
-
   private unreachableHealth(): Health {
     const alert =
       this.lostQuorum === undefined ? unreachableAlert(this.cluster) : lockedOutAlert(this.lostQuorum, this.cluster);
     return { troubles: [alert], ...unknownFigures };
   }
 
-  private record(measurement: Measurement, alarms: Alarms): void {
-    this.latest = { measurement, alerts: buildAlerts(measurement, alarms, this.cluster) };
+  private record(measurement: Measurement): void {
+    this.latest = { measurement, alerts: buildAlerts(measurement.facts, this.cluster) };
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
     this.revision = revision;
