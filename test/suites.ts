@@ -54,7 +54,7 @@ const quickOnLitecd = [
   take("calls parts slow-readers", "test/serving/grpc"),
   take("raft raft-log sqlite watch peer/codec peer/peer-server peer/send-queue", "test/server"),
   take(
-    "auth/auth-store kv/compaction-step checks/consistency file/durability checks/hash kv/key-value-codec lease state-machine membership-commands file/power-loss kv/range file/restore kv/txn kv/operations",
+    "auth/auth-store kv/compaction-step checks/consistency file/durability checks/hash kv/key-value-codec lease state-machine membership-commands file/power-loss kv/range file/restore kv/txn kv/writes",
     "test/server/state",
   ),
   take(

@@ -5,8 +5,6 @@
 #
 # The second command creates the cluster, and is run only once. docs/guides/deployment.md explains how to connect. To survive a machine
 # failure, run each member on a separate machine.
-#
-# The project, services and volumes are named differently from those of ../docker-compose.yml, so that this file never replaces them.
 name: litecd-cluster
 
 x-container: &container

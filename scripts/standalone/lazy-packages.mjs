@@ -11,7 +11,7 @@ const packages = {
   "better-sqlite3": () => createRequire(join(packageFolder(), "package.json"))("./sqlite.js").default,
   "better-sqlite3/package.json": () => ({ version: manifest.dependencies["better-sqlite3"] }),
   "reflect-metadata": () => require("reflect-metadata"),
-  yaml: () => require("yaml"),
+  "js-yaml": () => require("js-yaml"),
 };
 
 export function requirePackage(name) {

@@ -4,7 +4,7 @@
  */
 import { createRequire } from "node:module";
 
-type LazyPackage = "@peculiar/x509" | "better-sqlite3" | "better-sqlite3/package.json" | "reflect-metadata" | "yaml";
+type LazyPackage = "@peculiar/x509" | "better-sqlite3" | "better-sqlite3/package.json" | "reflect-metadata" | "js-yaml";
 
 /** Throws if the package is not installed. */
 export function requirePackage(name: LazyPackage): unknown {

@@ -1,6 +1,5 @@
 /** The agent's work in a pod that has data. Only the agent next to the leader changes users and Secrets, so the agents do not compete. */
 import { type Credentials, issueOffline, readAccountId } from "../admin/credentials/client-certificates.js";
-import { trustService } from "../admin/credentials/trust-calls.js";
 import { errorMessage } from "../base/error-values.js";
 import { caFilePath, readCaFile } from "../certificates/ca-file.js";
 import { createClient } from "../client/index.js";
@@ -39,7 +38,7 @@ export class Maintenance {
     });
     if (leader !== header.memberId) return;
     // This read needs a quorum.
-    const trust = await trustService(client.raw).trustStatus({});
+    const trust = await client.raw.trust.trustStatus({});
     await assertRecorded(pass, record, header.clusterId.toString(16));
     await this.#sync({ ...pass, client, trust });
   }
@@ -52,7 +51,7 @@ export class Maintenance {
       ...Object.entries(release.users).map(([name, user]) => async () => {
         // Adding a user revokes the certificates of an earlier user of that name.
         const isNew = await syncUser(client, name, user, logger);
-        const trust = isNew ? await trustService(client.raw).trustStatus({}) : pass.trust;
+        const trust = isNew ? await client.raw.trust.trustStatus({}) : pass.trust;
         await this.#secrets.syncCredentials({ ...pass, trust }, name, user.secretName);
       }),
       () => removeUndeclaredUsers(client, pass),

@@ -4,7 +4,6 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TrustStatusResponse } from "../../proto/gen/litecd/trust.js";
 import { type Credentials, issueOnline } from "../admin/credentials/client-certificates.js";
-import { trustService } from "../admin/credentials/trust-calls.js";
 import { formatBundle, parseBundle } from "../certificates/bundle.js";
 import { getLifetime } from "../certificates/lifetime.js";
 import { type EtcdClient, isEtcdError } from "../client/index.js";
@@ -37,7 +36,7 @@ export class Secrets {
     const token =
       [...known, readInitFile(pass, "join-token")].find((text = "") =>
         trust.tokens.some(({ id }) => id === parseToken(text)?.id),
-      ) ?? (await trustService(client.raw).tokenCreate({ description: `Secret ${name}` })).token;
+      ) ?? (await client.raw.trust.tokenCreate({ description: `Secret ${name}` })).token;
     await this.#write(pass, name, stored, { "join-token": token });
   }
 

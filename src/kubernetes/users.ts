@@ -4,7 +4,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { trustService } from "../admin/credentials/trust-calls.js";
 import type { EtcdClient, Permission } from "../client/index.js";
 import type { Logger } from "../runtime/logger.js";
 import type { DeclaredUser, Pass } from "./release.js";
@@ -53,9 +52,9 @@ export async function removeUndeclaredUsers({ auth, raw }: EtcdClient, { release
   for (const role of await auth.roles.list()) {
     const name = role.slice(rolePrefix.length);
     if (!role.startsWith(rolePrefix) || name === "root" || Object.hasOwn(release.users, name)) continue;
-    const { certificates } = await trustService(raw).trustStatus({});
+    const { certificates } = await raw.trust.trustStatus({});
     for (const { user, serial, revoked } of certificates)
-      if (user === name && !revoked) await trustService(raw).certificateRevoke({ serial });
+      if (user === name && !revoked) await raw.trust.certificateRevoke({ serial });
     if ((await auth.users.get(name)) !== undefined) await auth.users.delete(name);
     await auth.roles.delete(role);
     logger.info("deleted a user that is no longer declared", { user: name });

@@ -105,16 +105,15 @@ async function loadManaged(world: World, managed: ManagedConfig): Promise<Progra
 }
 
 /**
- * Prints any warnings and then the config error. As in etcd, an invalid command line is reported in plain text, and any other config error
+ * Prints the config error. As in etcd, an invalid command line is reported in plain text, and any other config error
  * is logged.
  */
 async function reportConfigError(
   world: World,
-  { message, exitCode, warnings }: ParsedConfig & { readonly kind: "error" },
+  { message, exitCode }: ParsedConfig & { readonly kind: "error" },
 ): Promise<void> {
   world.exitCode = exitCode;
   const logger = defaultLogger(world, formatWithoutConfig(world));
-  for (const warning of warnings) logger.warn(warning.message, warning.fields);
   if (exitCode === 2) world.stderr.write(`litecd: ${message}\n`);
   else logger.error("failed to verify flags", { error: message, ...(await hintField(message)) });
 }

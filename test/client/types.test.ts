@@ -27,7 +27,6 @@ import {
   op,
   type PutResult,
   type RangeResult,
-  type RawClient,
   type RawTrust,
   type Scan,
   type ScanPage,
@@ -205,11 +204,6 @@ describe("events and errors", () => {
       isEtcdError(error, "Compactd");
       expectTypeOf<ConflictError["current"]>().toEqualTypeOf<KeyValue<Uint8Array> | undefined>();
     });
-  });
-
-  it("accept a mock of RawClient that predates the Trust service", () => {
-    type Services = "kv" | "lease" | "cluster" | "maintenance" | "auth" | "lock" | "times" | "election" | "health";
-    expectTypeOf<Pick<RawClient, Services | "watch">>().toExtend<EtcdClient["raw"]>();
   });
 
   it("include the Trust service's messages in litecd/proto", () => {

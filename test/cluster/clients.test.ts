@@ -7,10 +7,9 @@ import { litectl } from "../cli/captured.js";
 import { settled } from "../support/clients/leader.js";
 import { rawClient } from "../support/clients/raw-client.js";
 import { Cluster } from "../support/cluster.js";
-import { etcdIn, litecd, Member, type Program } from "../support/member.js";
+import { etcdIn, litecd, Member } from "../support/member.js";
 import { ProxyProcess } from "../support/proxy-process.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { buildReleasedVersion, firstBackupCommit, hasReleasedCommits } from "./released-version.js";
 
 const culprits = ["lister", "poller", "watcher", "leaser", "script"].flatMap((name) => [
   `${name}-grpc`,
@@ -246,14 +245,11 @@ it("a call that a limit delays ends with a hint, and a proxy's watches are marke
   await expect.poll(first).toMatchObject({ watches: 1, user_agent: expect.stringContaining("(gRPC proxy)") });
 });
 
-it.each<readonly [string, () => Promise<Program>]>([
-  ["etcd", async () => etcdIn(realEtcdDirectory)],
-  ...(hasReleasedCommits ? [["an earlier release", () => buildReleasedVersion(firstBackupCommit)] as const] : []),
-])("on %s, clients says that it is not available, and top counts writes", async (_, program) => {
-  await using member = await Member.create(await program());
+it("on etcd, clients says that it is not available, and top counts writes", async () => {
+  await using member = await Member.create(etcdIn(realEtcdDirectory));
   await member.start();
   const { exitCode, stderr } = await litectl(["clients", "--endpoints", member.endpoint]);
-  expect([exitCode, stderr]).toEqual([1, expect.stringContaining("etcd or an earlier release of litecd")]);
+  expect([exitCode, stderr]).toEqual([1, expect.stringContaining("the server is etcd")]);
   const { stdout } = await litectl(["top", "--once", "--interval=100ms", "--endpoints", member.endpoint]);
   expect(stdout).toMatch(/QUOTA\nm1 .*\n\nNo keys were written.\n+$/);
 });

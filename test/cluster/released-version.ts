@@ -12,20 +12,14 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 /** The last release with the previous member version. Rolling upgrades and downgrades are tested with it. */
 export const previousCommit = "7b3b04305edd41ef656d660b55f8f0b4bd2d2f4c";
 
-/** The first release. It is two member versions behind. */
-export const oldestCommit = "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4";
-
-/** The first release with the previous member version. It records times in whole seconds. */
-export const wholeSecondsCommit = "ebcdee7d9a566986bc5b11286f299b89476effb3";
-
-/** The first release with continuous backup. */
+/** The first release with continuous backup, and with the Helm chart, in version 1.1. */
 export const firstBackupCommit = "1548cd9e6b30dcaac75bbb51aafa5276594adae8";
 
 /** All released commits, oldest first. */
 export const releasedCommits = [
-  oldestCommit,
+  "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4",
   "084324b660567584406185db471c704d5be6ad1e",
-  wholeSecondsCommit,
+  "ebcdee7d9a566986bc5b11286f299b89476effb3",
   firstBackupCommit,
   previousCommit,
 ];

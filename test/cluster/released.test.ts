@@ -13,13 +13,7 @@ import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 import { BackupFolder, caughtUp, write } from "./backup/backup-folder.js";
-import {
-  buildReleasedVersion,
-  hasReleasedCommits,
-  oldestCommit,
-  previousCommit,
-  releasedCommits,
-} from "./released-version.js";
+import { buildReleasedVersion, hasReleasedCommits, previousCommit } from "./released-version.js";
 import { Load, polling, replace, shortLog, start, writePastLogRetention } from "./rolling-upgrade.js";
 
 const area = "Members of a released version and the current version";
@@ -269,22 +263,4 @@ describe.skipIf(!hasReleasedCommits)(area, () => {
       storageVersion: "3.6.0",
     });
   });
-});
-
-describe.runIf(hasReleasedCommits)("A stopped cluster of a released version", () => {
-  it.each(isNightly ? releasedCommits : [oldestCommit])(
-    "starts directly with the current version: %s",
-    { timeout: 300_000 },
-    async (commit) => {
-      await using cluster = await Cluster.create({ program: await buildReleasedVersion(commit), size: 3, flags });
-      await Promise.all(cluster.members.map(start));
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
-      await client.put("written", "before");
-      await Promise.all(cluster.members.map((member, place) => member.end(place === 0 ? "SIGKILL" : "SIGTERM")));
-      for (const member of cluster.members) member.program = litecd;
-      await Promise.all(cluster.members.map(start));
-      await waitForStorageVersion({ members: cluster.members, client }, "3.7.0");
-      for (const member of cluster.members) expect((await client.get("written", at(member)))?.value).toBe("before");
-    },
-  );
 });

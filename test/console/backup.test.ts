@@ -142,20 +142,10 @@ function monitorOf(respond: (check: boolean) => Partial<BackupState>): BackupMon
   return new BackupMonitor({ client: { raw: { backup: { backupStatus } } } } as never);
 }
 
-it("asks an earlier release to list the store, but not for every sample", async () => {
-  let listings = 0;
-  const monitor = monitorOf((check) => ({ url: "s3://b", safeIndex: 1n, failing: check && ++listings > 0 }));
-  const state = async () => (await monitor.view([{ role: "leader", backup: "on" }], 1000)).state;
-  expect(await state()).toBe("unknown");
-  await expect.poll(state).toBe("unhealthy");
-  expect(listings).toBe(1);
-});
-
 it.each([
   ["off", "off", "not configured"],
   ["off", "unhealthy", "unhealthy"],
   ["unhealthy", "healthy", "unhealthy"],
-  ["on", "on", "unknown"],
   [undefined, undefined, "unknown"],
 ] as const)("without root, reports a leader's %s and a follower's %s as %s", async (leader, follower, state) => {
   const monitor = monitorOf(() => {

@@ -11,7 +11,7 @@ import { Role, RoleBinding } from "kubernetes-models/rbac.authorization.k8s.io/v
 import { ConfigMap, Secret, Service, ServiceAccount } from "kubernetes-models/v1";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { parse } from "yaml";
-import { firstBackupCommit, hasReleasedCommits } from "../cluster/released-version.js";
+import { firstBackupCommit, hasReleasedCommits, previousCommit } from "../cluster/released-version.js";
 import { litecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { chart, findStatefulSet, hasHelm, type Rendered, render } from "./chart.js";
@@ -206,7 +206,7 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
   });
 
   it.skipIf(!hasReleasedCommits)(
-    "keeps the member and the immutable fields of a released chart, also with its defaults",
+    "keeps the member and the immutable fields of chart 1.1, and refuses its defaults",
     () => {
       const [released, reused] = [temporaryDirectory(), temporaryDirectory()];
       const archive = execFileSync("git", ["archive", `${firstBackupCommit}:deploy/helm/litecd`]);
@@ -218,7 +218,10 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
         image: { repository: "team/litecd", tag: "1" },
         global: { storageClass: "a", imageRegistry: "b", imagePullSecrets: "c" },
       };
-      expect(render(values, "store", reused)).toEqual(render(values));
+      expect(() => render(values, "store", reused)).toThrow("--reset-then-reuse-values");
+      const previous = execFileSync("git", ["show", `${previousCommit}:deploy/helm/litecd/values.yaml`]);
+      writeFileSync(join(reused, "values.yaml"), previous);
+      expect(names(render(values, "store", reused))).toEqual(names(render(values)));
       const [before, after] = [released, chart].map((directory) => {
         const { template, ...fixed } = findStatefulSet(render(values, "store", directory));
         return { ...fixed, member: template.spec?.containers[0], security: template.spec?.securityContext };

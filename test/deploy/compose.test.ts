@@ -33,13 +33,6 @@ describe.skipIf(!isInPath("docker-compose"))("compose/compose.yml", { timeout: 3
     expect(Object.values(services).map(({ command }) => command[0])).toEqual(["join", "join", "join"]);
   });
 
-  it("shares no service or volume name with docker-compose.yml", () => {
-    const names = [load("compose/compose.yml", "--profile=init"), load("docker-compose.yml")].flatMap(
-      ({ services, volumes }) => Object.keys({ ...services, ...volumes }),
-    );
-    expect(names).toEqual([...new Set(names)]);
-  });
-
   it.skipIf(!hasNamespaces)("creates a cluster once, which the first member rejoins with an empty volume", async () => {
     const { services } = load("compose/compose.yml", "--profile=init");
     await using engine = await Engine.create();

@@ -327,12 +327,13 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-apiserver"))("the 
       execFileSync("tar", ["--extract", "--directory", cluster.cwd], { input: archive });
     });
 
-    it("upgrades in place with --reuse-values", async () => {
+    it("upgrades in place, but not with --reuse-values", async () => {
       await installByHand();
       const old = cluster.engine.client(await exec("db-0", "cat data/admin.json"), `db.${namespace}.svc`);
       await old("put", "colour", "blue");
       const [members, token] = [parseVoters(await old("member", "list")), await secret("db-join-token")];
-      await run(`${upgrade} --wait; kubectl rollout status statefulset/db`);
+      await expect(run(upgrade)).rejects.toThrow("--reset-then-reuse-values");
+      await run(`${upgrade.replace("--reuse", "--reset-then-reuse")} --wait; kubectl rollout status statefulset/db`);
       expect(await voters()).toEqual(members);
       expect(await secret("db-join-token")).toEqual(token);
       expect(await old("get", "colour")).toBe("colour\nblue\n");

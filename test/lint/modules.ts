@@ -97,7 +97,7 @@ const modules: readonly Module[] = [
   ...cli("check", "cluster", "keys", "transfer").map((prefix) => ({ prefix, mayImport: [...below, ...session] })),
   // A cutover reads password hashes from snapshots.
   {
-    prefix: "src/cli/transfer/revisions/",
+    prefix: "src/cli/transfer/move-cluster/",
     mayImport: [...below, ...session, ...cli("transfer", "snapshot"), "src/server/offline/index.ts"],
   },
   { prefix: "src/cli/lock/", mayImport: [...below, ...session, "src/client/concurrency/"] },
@@ -376,14 +376,13 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
   jose: ["src/server/api/auth/jwt-tokens.ts"],
-  "js-yaml": ["src/admin/config/formats/yaml.ts"],
+  "js-yaml": ["src/admin/config/formats/yaml.ts", "src/admin/values/syntax.ts", "src/server/config/"],
   "prom-client": ["src/serving/metrics/prometheus-text.ts"],
   "reflect-metadata": ["src/certificates/issue.ts"],
   "string-width": ["src/cli/terminal/display-width.ts"],
   tinyqueue: ["src/server/replica/"],
   "toml-eslint-parser": ["src/admin/config/formats/toml.ts"],
   ws: ["src/server/json-gateway/gateway-call.ts", "src/server/json-gateway/gateway.ts"],
-  yaml: ["src/admin/values/syntax.ts", "src/server/config/"],
 };
 
 /** Modules without clocks, unseeded randomness or I/O. */

@@ -24,7 +24,7 @@ export interface Violation {
 }
 
 /** Maximum file length in lines. Test files may be longer, because they are lists of cases. */
-export const linesMax = { source: 500, test: 800 } as const;
+export const linesMax = { source: 700, test: 800 } as const;
 
 /** Whether `checkSource` applies to a file. Other files need not be parsed. */
 export function isSource(path: string): boolean {

@@ -8,6 +8,9 @@ const { env } = process;
 /** Where scripts/etcd.mjs and .ci/programs put downloaded programs. */
 export const cacheDirectory: string = join(env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "litecd");
 
+/** The releases whose files test/cluster/released/record.test.ts writes again, as short commit hashes. */
+export const releasesToRecord: readonly string[] = process.env["LITECD_RECORD_RELEASES"]?.split(",") ?? [];
+
 /** The nightly run repeats the randomized tests for longer. */
 export const isNightly: boolean = isOn("LITECD_NIGHTLY");
 

@@ -1,5 +1,4 @@
 # docs/guides/deployment.md has the steps for an installation, and docs/reference/helm-chart.md the details.
-# The templates repeat the default of every value that was added after version 1.1: see "litecd.prepare".
 
 # For "condition: litecd.enabled" in a parent chart.
 enabled: true

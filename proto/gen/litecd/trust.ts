@@ -123,7 +123,7 @@ export interface TrustStatusResponse {
   peerCa: string;
   /** When the unfinished rotation started, or 0 if there is none. */
   rotationStartedSeconds: bigint;
-  /** False in earlier releases, which finish a rotation without checking for connected clients. */
+  /** Always true. litectl 1.1 requires it before it finishes a rotation. */
   checksConnections: boolean;
   /** Unrevoked certificates that have expired. Those that were replaced, and the oldest of many, may be missing. */
   expiredCertificates: ClientCertificate[];

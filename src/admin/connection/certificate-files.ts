@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { fileName } from "../../base/files/file-names.js";
 import { openFailure, systemErrorMessage } from "../../base/go/system-errors.js";
 import { nodeCrypto } from "../../base/lazy-builtins.js";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import { OperationError } from "../operation-error.js";
 import type { ConnectionFlags } from "./endpoints.js";
 
@@ -47,7 +47,7 @@ export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<strin
 
 function read(flag: keyof FileFlags, file: string): string {
   try {
-    return decodeText(readFileSync(fileName(file)));
+    return decodePem(readFileSync(fileName(file)));
   } catch (error) {
     // Go can open a directory and fails only when reading it, so etcdctl reports "read" instead of "open".
     const isDirectory = error instanceof Error && "code" in error && error.code === "EISDIR";

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { errorMessage } from "../../base/error-values.js";
 import { fileName } from "../../base/files/file-names.js";
 import { openFailure } from "../../base/go/system-errors.js";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import { type Bundle, parseBundle, parseCertificates } from "../../certificates/bundle.js";
 import { OperationError } from "../operation-error.js";
 
@@ -51,7 +51,7 @@ export function bundleIn({ name, bytes }: InputFile): Bundle {
 
 /** Returns the certificate of a bundle, or those of a PEM file. Throws OperationError if there is none. */
 export function certificatesIn(file: InputFile): readonly [X509Certificate, ...X509Certificate[]] {
-  const text = decodeText(file.bytes);
+  const text = decodePem(file.bytes);
   const pem = text.trimStart().startsWith("{") ? bundleIn(file).cert : text;
   try {
     const [first, ...others] = parseCertificates(pem);

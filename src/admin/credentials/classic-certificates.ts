@@ -8,7 +8,7 @@ import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
 import { fileName } from "../../base/files/file-names.js";
 import { canonicalIpv6 } from "../../base/net/sockets.js";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import { formatBundle } from "../../certificates/bundle.js";
 import type { PerCa } from "../../certificates/ca-file.js";
 import {
@@ -187,8 +187,8 @@ async function createCas(directory: string): Promise<void> {
 function readCa(directory: string, side: keyof PerCa<string>): KeyPair {
   const path = join(directory, "ca", `${side}-ca`);
   const pair = {
-    cert: decodeText(readInputFile(`${path}.crt`).bytes),
-    key: decodeText(readInputFile(`${path}.key`).bytes),
+    cert: decodePem(readInputFile(`${path}.crt`).bytes),
+    key: decodePem(readInputFile(`${path}.key`).bytes),
   };
   try {
     const [certificate, key] = [new X509Certificate(pair.cert), createPrivateKey({ key: pair.key, passphrase: "" })];

@@ -17,7 +17,7 @@ import { createClientPair, createKey, type KeyPair, publicKeyOf, validFor } from
 import type { CallOptions, RawClient } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import { bundleIn, certificateFacts, certificatesIn, type InputFile, readInputFile } from "./certificate-facts.js";
-import { trustCall, trustService } from "./trust-calls.js";
+import { trustCall } from "./trust-calls.js";
 
 export type Credentials = Omit<Bundle, "endpoints">;
 
@@ -31,7 +31,7 @@ export interface IssueRequest {
 /** Creates a key, and has the cluster sign a certificate for it. Throws OperationError if the certificate is not valid yet. */
 export async function issueOnline(raw: RawClient, request: IssueRequest, options: CallOptions): Promise<Credentials> {
   const key = createKey();
-  const signing = trustService(raw).certificateIssue({ ...request, publicKey: publicKeyOf(key) }, options);
+  const signing = raw.trust.certificateIssue({ ...request, publicKey: publicKeyOf(key) }, options);
   const { ca, certificate } = await trustCall(signing);
   const { validFrom } = new X509Certificate(certificate);
   // Otherwise a renewal would replace a working certificate with one that the other members reject.
@@ -125,7 +125,7 @@ export async function isUnrecorded(
 ): Promise<boolean> {
   const { serial } = certificateFacts(certificate);
   const { certificates, clientCa, adoptedCa, rotationStartedSeconds } = await trustCall(
-    trustService(raw).trustStatus({}, options),
+    raw.trust.trustStatus({}, options),
   );
   if (certificates.some((each) => each.serial === serial)) return false;
   const refuse = (reason: string): OperationError => new OperationError("failed", `certificate ${serial} ${reason}`);

@@ -1,6 +1,6 @@
 /** Helpers for calls to the Trust service of a cluster that was created with `litecd init`. */
 import { Code } from "../../../proto/status.js";
-import { type CallOptions, isEtcdError, type RawClient, type RawTrust } from "../../client/index.js";
+import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
 import { errorText } from "../error-text.js";
 import { OperationError } from "../operation-error.js";
 
@@ -10,12 +10,6 @@ const refusals: readonly number[] = [
   Code.NOT_FOUND,
   Code.PERMISSION_DENIED,
 ];
-
-/** Returns the Trust service, which every client from `createClient` has. */
-export function trustService({ trust }: RawClient): RawTrust {
-  if (trust === undefined) throw new TypeError("this client has no Trust service");
-  return trust;
-}
 
 /** Awaits a Trust call. Rejects with an OperationError if the server lacks the service or refuses the request. */
 export async function trustCall<Response>(call: Promise<Response>): Promise<Response> {
@@ -32,24 +26,6 @@ export async function trustCall<Response>(call: Promise<Response>): Promise<Resp
     if (!refusals.includes(error.grpcStatus) || error.serverMessage.startsWith("etcdserver: ")) throw error;
     throw new OperationError("failed", error.serverMessage.replace(/^litecd: /, "") || errorText(error));
   }
-}
-
-/**
- * Returns a URL of a member that checks for connected clients before it finishes a CA rotation, or undefined if none responds. Tries
- * `urls` and the voters' advertised URLs, since `urls` may lead only to members of an earlier release.
- */
-export async function findCheckingMember(
-  raw: RawClient,
-  urls: readonly string[],
-  options: CallOptions,
-): Promise<string | undefined> {
-  const { endpoints: advertised } = await fetchVoters(raw, options);
-  const attempts = [...new Set([...urls, ...advertised])].map(async (endpoint) => {
-    const { checksConnections } = await trustService(raw).trustStatus({}, { ...options, target: { endpoint } });
-    if (!checksConnections) throw new Error("earlier release");
-    return endpoint;
-  });
-  return await Promise.any(attempts).catch(() => undefined);
 }
 
 interface Voters {

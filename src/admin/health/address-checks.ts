@@ -57,7 +57,7 @@ const moved = reportedByPeers("moved", ({ name, update }) => ({
 const refused = reportedByPeers("refused", ({ name, reporters, urls, update, hasMoved }) => ({
   level: "critical",
   what: `Member ${name} is refused at ${hasMoved ? "a second" : "a new"} peer URL by ${reporters}`,
-  meaning: "Another process of this member still responds, or a member of an earlier release cannot rule that out.",
+  meaning: "Another process of this member still responds.",
   help: hasMoved
     ? `The member has moved. Stop the process at ${urls}, which runs on the outdated copy.`
     : `If two processes run, stop the one on the outdated copy. Otherwise run ${update}.`,

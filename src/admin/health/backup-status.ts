@@ -6,19 +6,14 @@ import { type CallOptions, isEtcdError, type RawClient } from "../../client/inde
 
 export { type BackupFault, findBackupFaults, formatSpan } from "../../backup/verdict.js";
 
-/** Resolves to undefined if the server has no continuous backup: it is etcd or an earlier release of litecd. */
+/** Resolves to undefined if the server is etcd, which has no continuous backup. */
 export async function fetchBackupState(
   { backup }: RawClient,
   check: boolean,
   options: CallOptions,
 ): Promise<BackupState | undefined> {
-  if (backup === undefined) throw new TypeError("this client has no Backup service");
   try {
-    const state = (await backup.backupStatus({ check }, options)).state ?? BackupState.create();
-    // A current member adds this warning itself.
-    const isOld = state.url !== "" && state.settings === undefined && state.warnings.length === 0;
-    const warning = "the leader runs an earlier release, and still deletes by its own --backup-retention";
-    return isOld && state.configuredMembers.length > 1 ? { ...state, warnings: [warning] } : state;
+    return (await backup.backupStatus({ check }, options)).state ?? BackupState.create();
   } catch (error) {
     if (isEtcdError(error) && error.grpcStatus === Code.UNIMPLEMENTED) return undefined;
     throw error;

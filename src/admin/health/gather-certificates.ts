@@ -1,7 +1,6 @@
 /** Collects the facts about certificates for `doctor`: what the members' ports present, and what a managed cluster has issued. */
 import { createHash } from "node:crypto";
 import type { Member } from "../../../proto/gen/etcd/rpc.js";
-import { trustService } from "../credentials/trust-calls.js";
 import { certificatesAt, toCertificate } from "../members/certificates.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { probePeerPort } from "../members/peer-port-probe.js";
@@ -36,7 +35,7 @@ export async function fetchTrust(
 ): Promise<Pick<Facts, "isManaged" | "trust">> {
   if (!members.some(hasIdOfItsKey)) return {};
   if (endpoint === undefined) return { isManaged: true, trust: unknown("there is no quorum") };
-  const trust = await tryFetch(trustService(cluster.client.raw).trustStatus({}, cluster.at(endpoint, { timeoutMs })));
+  const trust = await tryFetch(cluster.client.raw.trust.trustStatus({}, cluster.at(endpoint, { timeoutMs })));
   return { isManaged: true, trust };
 }
 

@@ -78,7 +78,7 @@ function waitingAdvice(id: string): string {
   return (
     `The process runs, but has probably not reached a quorum. Search its log for "failed to connect to peer", and check DNS and ` +
     `the firewall. If the member has a new address, run 'litectl member update ${id} --peer-urls URL'. ` +
-    `If the log mentions an "earlier release", stop or upgrade that member. If its log has stopped, restart it.`
+    `If its log has stopped, restart it.`
   );
 }
 

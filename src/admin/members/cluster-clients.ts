@@ -40,7 +40,7 @@ export interface ClusterClients {
   readonly missing: readonly { readonly member: string; readonly why: string }[];
 }
 
-export const clientsNotCounted = "the server is etcd or an earlier release of litecd, where this is not available";
+export const clientsNotCounted = "the server is etcd, where this is not available";
 
 export async function fetchMemberClients(
   { cluster, timeoutMs }: Probe,
@@ -48,8 +48,7 @@ export async function fetchMemberClients(
   request: Partial<ClientLoadRequest>,
 ): Promise<Fetched<ClientLoadResponse>> {
   try {
-    const response = await cluster.client.raw.clients?.clientLoad(request, cluster.at(endpoint, { timeoutMs }));
-    return response === undefined ? unknown(clientsNotCounted) : known(response);
+    return known(await cluster.client.raw.clients.clientLoad(request, cluster.at(endpoint, { timeoutMs })));
   } catch (error) {
     if (isEtcdError(error) && error.grpcStatus === Code.UNIMPLEMENTED) return unknown(clientsNotCounted);
     return isDenied(error) ? unknown("only a user with the root role may see the clients") : toUnknown(error);

@@ -42,8 +42,8 @@ export interface MemberLoad {
   readonly quotaBytes: bigint | undefined;
   /** True if the member runs with `--auto-maintenance`. Its quota then applies to `inUseBytes` instead of `sizeBytes`. */
   readonly hasAutoMaintenance?: boolean;
-  /** The continuous backup according to the member's metrics. An earlier release exports no verdict, which gives "on". */
-  readonly backup?: "off" | "on" | "healthy" | "unhealthy" | undefined;
+  /** The continuous backup according to the member's metrics. */
+  readonly backup?: "off" | "healthy" | "unhealthy" | undefined;
   readonly clientCertificates?: readonly ReportedCertificate[];
 }
 
@@ -199,8 +199,7 @@ function getBackup(metrics: Metrics | undefined): MemberLoad["backup"] {
   // A member without a leader lacks the verdict, and a proxy in front of the member may serve other metrics.
   if (metrics?.sum("etcd_server_has_leader") !== 1) return undefined;
   const verdict = metrics.sum("litecd_backup_healthy");
-  if (verdict !== undefined) return verdict === 1 ? "healthy" : "unhealthy";
-  return metrics.sum("litecd_backup_lag_seconds") === undefined ? "off" : "on";
+  return verdict === undefined ? "off" : verdict === 1 ? "healthy" : "unhealthy";
 }
 
 function getRole({ member, endpoint }: SurveyedMember, status: StatusResponse | undefined): MemberLoad["role"] {

@@ -57,8 +57,8 @@ export class Fence {
 
   /** Whether the cluster can also refuse renewals and reads after a move, as litecd does. */
   async canSeal(): Promise<boolean> {
-    const response = this.raw.move?.markMoved({ destination: "-", dryRun: true }, this.call());
-    return response !== undefined && (await ignoreError(response, "Unsupported")) !== undefined;
+    const response = this.raw.move.markMoved({ destination: "-", dryRun: true }, this.call());
+    return (await ignoreError(response, "Unsupported")) !== undefined;
   }
 
   /** Whether the cluster refuses renewals and reads. */
@@ -91,7 +91,7 @@ export class Fence {
 
   /** Requires `canSeal`. */
   async seal(alarmId: bigint, destination: string): Promise<void> {
-    await this.raw.move?.markMoved({ alarmId, destination: destination.slice(0, 1_000) }, this.call());
+    await this.raw.move.markMoved({ alarmId, destination: destination.slice(0, 1_000) }, this.call());
   }
 
   /** Makes sure that no guard restores the fence from now on. An alarm is the only message that a fenced cluster accepts. */

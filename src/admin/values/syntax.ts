@@ -7,28 +7,30 @@ export type Syntax = "JSON" | "YAML";
 export async function detectSyntax(text: string): Promise<Syntax | undefined> {
   if (!/[:[{]|^- /m.test(text)) return undefined;
   if (jsonProblem(text) === undefined) return /^\s*[[{]/.test(text) ? "JSON" : undefined;
-  const { isCollection, parseAllDocuments } = await yamlPackage();
-  const documents = [...parseAllDocuments(text, options)];
-  const areValidCollections = documents.every(({ contents, errors }) => errors.length === 0 && isCollection(contents));
-  return documents.length > 0 && areValidCollections ? "YAML" : undefined;
+  const documents = await parseYaml(text);
+  const areCollections =
+    typeof documents !== "string" && documents.every((one) => typeof one === "object" && one !== null);
+  return areCollections && documents.length > 0 ? "YAML" : undefined;
 }
 
 /** Returns the first syntax error with its line number, or undefined if the text is valid. */
 export async function syntaxProblem(syntax: Syntax, text: string): Promise<string | undefined> {
   if (syntax === "JSON") return jsonProblem(text);
-  const { parseAllDocuments } = await yamlPackage();
-  const error = [...parseAllDocuments(text, options)].flatMap(({ errors }) => errors)[0];
-  return error?.message.split("\n")[0]?.replace(/:$/, "");
+  const documents = await parseYaml(text);
+  return typeof documents === "string" ? documents : undefined;
 }
 
-/** Loads the yaml package. It is a CommonJS package, so a bundled build exposes only its default export. */
-async function yamlPackage(): Promise<typeof import("yaml")> {
-  const loaded = (await import("yaml")) as typeof import("yaml") & { readonly default?: typeof import("yaml") };
-  return loaded.default ?? loaded;
+/** Returns the documents, or the first error. Any tag is accepted, because the value belongs to another program. */
+async function parseYaml(text: string): Promise<readonly unknown[] | string> {
+  const { FAILSAFE_SCHEMA, loadAll, mapTag, seqTag, strTag, YAMLException } = await import("js-yaml");
+  const anyTags = [strTag, seqTag, mapTag].map((tag) => ({ ...tag, tagName: "", matchByTagPrefix: true }));
+  try {
+    return loadAll(text, { schema: FAILSAFE_SCHEMA.withTags(anyTags) });
+  } catch (error) {
+    if (!(error instanceof YAMLException)) throw error;
+    return error.mark ? `${error.reason} at line ${error.mark.line + 1}` : error.reason;
+  }
 }
-
-/** Suppresses the warnings that the yaml package prints to stderr by default. */
-const options = { logLevel: "error" } as const;
 
 function jsonProblem(text: string): string | undefined {
   try {

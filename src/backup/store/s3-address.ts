@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import type { StoreOptions } from "./types.js";
 import { assertRegion, parseEndpoint, type S3Location } from "./url.js";
 import { firstVariable, readVariable } from "./variables.js";
@@ -53,7 +53,7 @@ async function readCaBundle(path: string | undefined): Promise<string | undefine
   const bytes = await readFile(path).catch((error: unknown) => {
     throw new Error(`cannot read AWS_CA_BUNDLE ${path}: ${systemErrorMessage(error)}`);
   });
-  const text = decodeText(bytes);
+  const text = decodePem(bytes);
   if (!text.includes("-----BEGIN CERTIFICATE-----")) {
     throw new Error(`invalid AWS_CA_BUNDLE ${path}: it contains no PEM certificate`);
   }

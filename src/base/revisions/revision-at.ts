@@ -48,17 +48,12 @@ export async function findRevision(
       ? "a clock in the cluster was wrong after that time"
       : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
   const missing = `revision ${revision} is the last one known at ${format(time)}, but it may lack changes made before that time: ${cause}`;
-  // Find the last revision that was certainly written before the requested time. Older servers record only whole seconds and omit
-  // `orderedRevision`. For those servers, use the revision of the previous second.
-  const lastCertainRevision = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
+  const lastCertainRevision = response.orderedRevision ?? 0n;
   const revisionsText =
     lastCertainRevision + 1n === revision
       ? `revision ${revision} is`
       : `revisions ${lastCertainRevision === 0n ? "up" : lastCertainRevision + 1n} to ${revision} are`;
-  const reason =
-    isWholeSecond || response.orderedRevision === undefined
-      ? "within the same second"
-      : "too close to that time to determine the order";
+  const reason = isWholeSecond ? "within the same second" : "too close to that time to determine the order";
   const unordered = `${revisionsText} included, but may be later than ${format(time)}: written ${reason}`;
   return {
     revision,

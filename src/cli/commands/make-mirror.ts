@@ -145,7 +145,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
       "dry-run": isDryRun,
       yes: isConfirmed,
     } = values;
-    const { parseClient } = await import("../transfer/revisions/cut-over-clients.js");
+    const { parseClient } = await import("../transfer/move-cluster/cut-over-clients.js");
     const client = parseClient(values);
     await using source = await this.connect(cutsOver ? "summary" : undefined);
     if (cutsOver && !isDryRun) {
@@ -156,14 +156,14 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     const dialTimeout = cutsOver || this.given.has("dial-timeout") ? undefined : seconds(600n);
     const open = isDryRun ? openDestination : openDestinationForWrite;
     await source.waitUntilReachable();
-    const { failToConnect } = await import("../transfer/revisions/move-errors.js");
+    const { failToConnect } = await import("../transfer/move-cluster/move-errors.js");
     const notice = setTimeout(() => {
       if (!isStderrInteractive()) void writeError("Waiting for the destination to respond").catch(() => {});
     }, 3_000);
     await using destination = await open(source, address, values, { dialTimeout, sendsLargeRequests: true })
       .catch(failToConnect)
       .finally(() => clearTimeout(notice));
-    const { keepRevisions } = await import("../transfer/revisions/keep-revisions.js");
+    const { keepRevisions } = await import("../transfer/move-cluster/keep-revisions.js");
     const opsMax = Number(values["max-txn-ops"]);
     await keepRevisions(source, destination, {
       opsMax,

@@ -8,7 +8,6 @@
 
 import { type Connection, createClientFor, openConnection } from "../../admin/connection/connection.js";
 import { needsTerminal } from "../../admin/connection/endpoints.js";
-import { trustService } from "../../admin/credentials/trust-calls.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { isOpenEnd, keyBytesAfter, prefixEnd } from "../../base/keys/keys.js";
@@ -180,11 +179,11 @@ const sources: Readonly<Record<Source, CandidateFetcher>> = {
     return completeList(leases.map(({ ID }) => ({ word: leaseId(ID), note: "" })));
   },
   certificates: async (raw, _, limit) => {
-    const valid = (await trustService(raw).trustStatus({}, limit)).certificates.filter(({ revoked }) => !revoked);
+    const valid = (await raw.trust.trustStatus({}, limit)).certificates.filter(({ revoked }) => !revoked);
     return completeList(valid.map(({ serial, user }) => ({ word: serial, note: named(user)[0]?.word ?? "" })));
   },
   tokens: async (raw, _, limit) => {
-    const { tokens } = await trustService(raw).trustStatus({}, limit);
+    const { tokens } = await raw.trust.trustStatus({}, limit);
     return completeList(tokens.map(({ id, description }) => ({ word: id, note: named(description)[0]?.word ?? "" })));
   },
   roles: async (raw, _, limit) => completeList((await raw.auth.roleList({}, limit)).roles.flatMap(named)),

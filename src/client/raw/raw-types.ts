@@ -338,17 +338,14 @@ export interface RawClient {
   readonly lock: RawLock;
   /** The `Times` service: revision timestamps. */
   readonly times: RawTimes;
-  /**
-   * The `Trust` service: join tokens, client certificates and CAs. Every client from `createClient` has this member. It is optional so that
-   * other implementations of this interface, such as mocks, can omit it.
-   */
-  readonly trust?: RawTrust;
-  /** The `Backup` service: the status of continuous backup. Optional for the same reason as `trust`. */
-  readonly backup?: RawBackup;
-  /** The `Clients` service: the load of each client. Optional for the same reason as `trust`. */
-  readonly clients?: RawClients;
-  /** The `Move` service: the fence after a cutover. Optional for the same reason as `trust`. */
-  readonly move?: RawMove;
+  /** The `Trust` service: join tokens, client certificates and CAs. */
+  readonly trust: RawTrust;
+  /** The `Backup` service: the status of continuous backup. */
+  readonly backup: RawBackup;
+  /** The `Clients` service: the load of each client. */
+  readonly clients: RawClients;
+  /** The `Move` service: the fence after a cutover. */
+  readonly move: RawMove;
   /** The `Election` service: server-side elections. */
   readonly election: RawElection;
   /** The gRPC `Health` service. */

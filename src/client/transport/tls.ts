@@ -10,7 +10,7 @@ import { isIP, type Socket } from "node:net";
 import type { ConnectionOptions, DetailedPeerCertificate, SecureContext, TLSSocket } from "node:tls";
 import { errorCode, errorMessage } from "../../base/error-values.js";
 import { nodeCrypto, nodeTls } from "../../base/lazy-builtins.js";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
 
@@ -131,7 +131,7 @@ async function readAll(tls: TlsOptions): Promise<PemBytes> {
 async function pemBytes(pem: Pem): Promise<Buffer> {
   if (typeof pem === "string") return Buffer.from(pem);
   // Convert the text to plain UTF-8, because OpenSSL cannot parse PEM that has a byte order mark or is UTF-16.
-  return Buffer.from(decodeText(pem instanceof Uint8Array ? pem : await readFile(pem.file)));
+  return Buffer.from(decodePem(pem instanceof Uint8Array ? pem : await readFile(pem.file)));
 }
 
 /** Formats an option's name for messages: `tls.ca (/etc/ca.pem)`. */

@@ -65,7 +65,7 @@ export type WatchEvent<V> =
 export interface Moment {
   /**
    * The time of the change, according to the leader's clock. The time has millisecond precision, and may be up to 20 ms early under load.
-   * After a compaction, or with an older litecd server, the precision is one second.
+   * After a compaction, the precision is one second.
    */
   readonly time?: Date;
   /** True if later timestamps show that the leader's clock was wrong. */

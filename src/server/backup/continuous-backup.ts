@@ -287,7 +287,7 @@ export class ContinuousBackup {
     });
     this.#followedMs = clock.monotonicMs();
     if (state === undefined || this.#shipper !== undefined || this.#isStopped) return;
-    // A leader of an earlier release does not compare the members' settings.
+    // A leader without --backup-url does not compare the members' settings.
     const faults = findBackupFaults(state.settings === undefined ? this.#members.addFindings(state) : state);
     this.#healthyUntilMs = this.#followedMs + (faults.length === 0 ? verdictAgeMsMax : 0);
     this.#inheritsProblem = faults.some(({ kind }) => kind === "problem");

@@ -178,9 +178,7 @@ function describeKeys({ recipients }: BackupState, leader: BackupState): string 
 function describeRisk(member: BackupState | undefined, { url, settings }: BackupState): string | undefined {
   if (member === undefined)
     return settings && "has not reported its --backup-retention, so nothing is deleted until it responds or is removed";
-  if (member.url === "") return undefined;
-  if (member.settings === undefined)
-    return "runs an earlier release: as the leader, it still deletes by its own --backup-retention, and does not check older objects; upgraded members delete nothing meanwhile";
+  if (member.settings === undefined) return undefined;
   // Two endpoints can lead to the same bucket. The probe shows whether they do.
   if (settings === undefined || member.url !== url || member.settings.store === settings.store) return undefined;
   return `has different store settings (${member.settings.store}) from the leader's (${settings.store})`;

@@ -12,7 +12,7 @@ export async function backupStatus(member: AskingMember, check: boolean, wait: W
   const { leader } = replica.status();
   if (leader === undefined) throw new WireError(status.NoLeader);
   let state = await orAborted(askMember(member, leader, { check }), wait.signal);
-  // A leader without --backup-url, or of an earlier release, does not compare the members' settings.
+  // A leader without --backup-url does not compare the members' settings.
   if (state.settings === undefined) {
     const members = new MemberSettings(member);
     await orAborted(members.refresh(), wait.signal);

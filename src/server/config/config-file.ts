@@ -1,11 +1,11 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
 
-import type { Document, Scalar } from "yaml";
+import type * as Yaml from "js-yaml";
 import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { closestMatch } from "../../base/text/did-you-mean.js";
 import type { ConfigWarning } from "./config.js";
-import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
+import { formatAsWritten, formatQuoted, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";
 import type { WrittenSetting } from "./ignored-settings.js";
 import { ConfigError, findTarget, type Settings, type Target, withErrorPrefix } from "./settings.js";
@@ -20,12 +20,23 @@ interface FileContent {
 
 /** Applies the file's settings. As in etcd, unknown keys are ignored, and the last of duplicate keys wins. Throws ConfigError. */
 export function readConfigFile(content: string, settings: Settings): FileContent {
-  const { root, repeated, written } = parseDocument(content);
+  let document: unknown;
+  let root: Mapping;
+  try {
+    document = parseDocument(content);
+    root = mapping(toValue(document) ?? {}, "the config file");
+  } catch (error) {
+    if (error instanceof ConfigError) throw error;
+    // The later lines of the parser's message quote the file, which may hold a password.
+    throw new ConfigError(`failed to read the config file: ${errorMessage(error).split("\n")[0]}`);
+  }
   // A failed template or a full disk leaves such a file, and the defaults have no TLS and another data directory.
   if (Object.keys(root).length === 0)
     throw new ConfigError("the config file has no settings: restore its content, or set at least data-dir in it", 2);
-  const duplicates = repeated.map((problem) => ({ message: "duplicate key in the config file", fields: { problem } }));
-  return { warnings: [...duplicates, ...readMapping(root, "", settings)], written };
+  return {
+    warnings: [...findDuplicates(document, ""), ...readMapping(root, "", settings)],
+    written: listKeys(document, []),
+  };
 }
 
 /** Applies the keys of one section and returns warnings. `prefix` is the section's path with a trailing dot, or empty at the top level. */
@@ -60,75 +71,71 @@ function setValue(path: string, target: Target, value: unknown, settings: Settin
       settings.setFileValue(target, value);
     } catch (error) {
       if (!(error instanceof NeedsQuotes) || isSecret) throw error;
-      throw new ConfigError(
-        `${subject} ${error.message}: ${path}: ${formatQuoted(value)}`,
-        1,
-        legacyNameWarning(path, value),
-      );
+      throw new ConfigError(`${subject} ${error.message}: ${path}: ${formatQuoted(value)}`);
     }
   });
 }
 
-/**
- * Returns a warning if litecd 0.1.0 would have changed the text of this unquoted number, for example from 1e3 to "1000". A member or
- * cluster created by that version still uses the changed text, so the warning shows the value to set.
- */
-function legacyNameWarning(path: string, value: unknown): readonly ConfigWarning[] {
-  const legacyValue = legacyStringValue(value);
-  if (legacyValue === undefined) return [];
-  const message =
-    "litecd 0.1.0 read this unquoted number as a different string; " +
-    "if that version created this member, copy the setting from this warning's 'keeps' field into the config file";
-  return [{ message, fields: { written: `${path}: ${formatAsWritten(value)}`, keeps: `${path}: ${legacyValue}` } }];
+/** A mapping as it is written, with its duplicate keys and merges. */
+class Pairs {
+  readonly all: (readonly [key: string, value: unknown])[] = [];
 }
 
-interface Parsed {
-  readonly root: Mapping;
-  /** One error message for each duplicate key. */
-  readonly repeated: readonly string[];
-  readonly written: readonly WrittenSetting[];
-}
-
-/**
- * Matches the YAML 1.1 line breaks other than LF, which are replaced by LF before parsing. The yaml package recognizes only LF and CRLF,
- * and would read the others as part of a comment or value.
- */
+/** The YAML 1.1 line breaks other than LF. js-yaml would read some of them as part of a comment or value. */
 const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
 
-function parseDocument(content: string): Parsed {
-  // Load lazily: the import takes 12 ms, and is needed only with a config file.
-  const yaml = requirePackage("yaml") as typeof import("yaml");
-  try {
-    const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
-      // Suppress the yaml package's warnings. By default it writes them to stderr, including lines from the config file.
-      logLevel: "error",
-      // Match etcd's parser, which reads yes and no as booleans (YAML 1.1), but does not support dates or base-60 numbers.
-      version: "1.1",
-      customTags: (tags) => tags.filter((tag) => typeof tag === "string" || !isUnsupportedTag(tag)),
+/** Reads scalars as etcd does: yes and no are booleans, as in YAML 1.1, but there are no dates or base-60 numbers. */
+function parseDocument(content: string): unknown {
+  // Load lazily, because only a member with a config file needs the package.
+  const yaml = requirePackage("js-yaml") as typeof Yaml;
+  const withSource = (tag: Yaml.ScalarTagDefinition<number> | Yaml.ScalarTagDefinition<boolean>) =>
+    yaml.defineScalarTag(tag.tagName, {
+      implicit: true,
+      identify: () => false,
+      resolve: (source, ...rest) => {
+        const value = source.includes(":") ? yaml.NOT_RESOLVED : tag.resolve(source, ...rest);
+        return typeof value === "symbol" ? yaml.NOT_RESOLVED : new Unquoted(value, source);
+      },
     });
-    const repeated = document.errors.filter(({ code }) => code === "DUPLICATE_KEY");
-    const problem = [...document.errors, ...document.warnings].find((one) => one.code !== "DUPLICATE_KEY");
-    if (problem !== undefined) throw problem;
-    yaml.visit(document, { Scalar: preserveSourceText });
-    const root = mapping(document.toJS() ?? {}, "the config file");
-    const written = listKeys(document, document.contents, []);
-    return { root, repeated: repeated.map(({ message }) => firstLine(message)), written };
-  } catch (error) {
-    if (error instanceof ConfigError) throw error;
-    throw new ConfigError(`failed to read the config file: ${firstLine(errorMessage(error))}`);
-  }
+  const pairs = yaml.defineMappingTag(yaml.mapTag.tagName, {
+    create: () => new Pairs(),
+    addPair: ({ all }, key, value) => (all.push([key instanceof Unquoted ? key.written : String(key), value]), ""),
+    has: () => false,
+    keys: () => [],
+    get: () => undefined,
+    identify: () => false,
+  });
+  const scalars = [yaml.boolYaml11Tag, yaml.intYaml11Tag, yaml.floatYaml11Tag].map(withSource);
+  const schema = yaml.FAILSAFE_SCHEMA.withTags(yaml.nullYaml11Tag, scalars, pairs);
+  const [root, ...others] = yaml.loadAll(content.replace(lineBreaks, "\n"), { schema, maxAliases: 100 });
+  if (others.length > 0) throw new Error("it contains multiple documents");
+  return root;
 }
 
-/** Reads the syntax tree, because only that has the duplicate keys. A merge (`<<`) is skipped: its keys are meant to be overridden. */
-function listKeys(document: Document, node: unknown, path: readonly string[]): readonly WrittenSetting[] {
-  const { isMap, isNode } = requirePackage("yaml") as typeof import("yaml");
-  if (isMap(node))
-    return node.items.flatMap(({ key, value }) =>
-      /^(Symbol\()?<</.test(String(key)) ? [] : listKeys(document, value, [...path, String(key)]),
-    );
-  const fileValue: unknown = isNode(node) ? node.toJS(document) : undefined;
+/** Resolves duplicate keys and merges (`<<`). */
+function toValue(node: unknown): unknown {
+  if (!(node instanceof Pairs)) return Array.isArray(node) ? node.map(toValue) : node;
+  const merged = node.all.flatMap(([key, value]) => (key === "<<" ? [toValue(value)].flat().toReversed() : []));
+  const own = node.all.flatMap(([key, value]) => (key === "<<" ? [] : [[key, toValue(value)] as const]));
+  return Object.fromEntries([...merged.flatMap((one) => Object.entries(mapping(one, "a merge"))), ...own]);
+}
+
+/** Lists every key that is written. A merge is skipped: its keys are meant to be overridden. */
+function listKeys(node: unknown, path: readonly string[]): readonly WrittenSetting[] {
+  if (node instanceof Pairs)
+    return node.all.flatMap(([key, value]) => (key === "<<" ? [] : listKeys(value, [...path, key])));
+  const fileValue = toValue(node);
   const words = [fileValue ?? ""].flat().map((word) => (typeof word === "string" ? word : formatAsWritten(word)));
   return [{ label: `${path.join(".")} in the config file`, name: toFlagName(path), text: words.join(), fileValue }];
+}
+
+function findDuplicates(node: unknown, prefix: string): readonly ConfigWarning[] {
+  if (!(node instanceof Pairs)) return [];
+  return node.all.flatMap(([key, value], at) => {
+    const isRepeated = node.all.findIndex(([other]) => other === key) < at;
+    const warning = { message: "duplicate key in the config file", fields: { key: prefix + key } };
+    return [...(isRepeated ? [warning] : []), ...findDuplicates(value, `${prefix}${key}.`)];
+  });
 }
 
 /** Returns the flag name for a path, which may be misspelled. A key in a TLS section may also have its flag's full name. */
@@ -137,22 +144,6 @@ function toFlagName(path: readonly string[]): string {
   const section = words.length > 1 ? closestMatch(words[0] ?? "", [clientSecurity, peerSecurity]) : undefined;
   const name = sectioned.get(words.join(".")) ?? words.slice(section === undefined ? 0 : 1).join("-");
   return section === peerSecurity ? name.replace(/^(peer-)?/, "peer-") : name;
-}
-
-/** Preserves the source text of a number or boolean. A value is wrapped in `Unquoted`, and a mapping key becomes its source text. */
-function preserveSourceText(position: unknown, node: Scalar): void {
-  const { value, source } = node;
-  if (source === undefined || (typeof value !== "number" && typeof value !== "boolean")) return;
-  node.value = position === "key" ? source : new Unquoted(value, source);
-}
-
-function isUnsupportedTag({ tag, format }: { readonly tag: string; readonly format?: string }): boolean {
-  return format === "TIME" || /:(timestamp|binary)$/.test(tag);
-}
-
-function firstLine(text: string): string {
-  // The YAML parser ends its first line with a colon, before an excerpt of the file.
-  return (text.split("\n")[0] ?? "").replace(/:$/, "");
 }
 
 function mapping(value: unknown, what: string): Mapping {

@@ -291,15 +291,6 @@ export function formatQuoted(value: unknown): string {
   return formatValue(value, ({ written }) => JSON.stringify(written));
 }
 
-/**
- * Returns the quoted string that litecd 0.1.0 would have used for this value. Returns undefined for booleans, which 0.1.0 also rejected.
- */
-export function legacyStringValue(value: unknown): string | undefined {
-  const words = Array.isArray(value) ? value : [value];
-  if (words.some((word) => typeof yamlValue(word) === "boolean")) return undefined;
-  return formatValue(value, (word) => JSON.stringify(String(word.value)));
-}
-
 function formatValue(value: unknown, form: (word: Unquoted) => string): string {
   if (value instanceof Unquoted) return form(value);
   if (Array.isArray(value)) return `[${value.map((item) => formatValue(item, form)).join(",")}]`;

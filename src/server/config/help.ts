@@ -81,10 +81,10 @@ export const chapters: readonly Chapter[] = [
       ["member/raft.db", "The Raft log and the member's identity. With --wal-dir, this is a symbolic link."],
       [
         "member/state-N.db",
-        "SQLite database of keys, leases, users and members. sqlite3 can read it; see the operations guide.",
+        "SQLite database of keys, leases, users and members. sqlite3 can read it; see the cluster reference.",
       ],
       [
-        "peer/origin.json",
+        "member/origin.json",
         "Identifies the data that the cluster started from. Exists only after a snapshot restore or --force-new-cluster, " +
           "and on a member that joined a running cluster.",
       ],

@@ -57,8 +57,6 @@ export type ParsedConfig =
       readonly exitCode: 1 | 2;
       /** A one-line error message. */
       readonly message: string;
-      /** Warnings to log before the error. */
-      readonly warnings: readonly ConfigWarning[];
     };
 
 /**
@@ -78,10 +76,10 @@ export function reportingErrors(parse: () => ParsedConfig): ParsedConfig {
   try {
     return parse();
   } catch (error) {
-    if (error instanceof TlsRefused) return { kind: "error", exitCode: 1, message: error.message, warnings: [] };
+    if (error instanceof TlsRefused) return { kind: "error", exitCode: 1, message: error.message };
     if (!(error instanceof ConfigError)) throw error;
-    const { exitCode, message, warnings } = error;
-    return { kind: "error", exitCode, message, warnings };
+    const { exitCode, message } = error;
+    return { kind: "error", exitCode, message };
   }
 }
 

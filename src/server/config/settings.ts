@@ -3,7 +3,6 @@
  * is the name that the user wrote, which may have etcd 3.5's `experimental-` prefix.
  */
 import { withDefaults } from "../../serving/flags.js";
-import type { ConfigWarning } from "./config.js";
 import { findGateByExperimentalFlag } from "./feature-gates.js";
 import { BadValue, parseWritten, type ServerFlag, toggle } from "./flag-types.js";
 import { type FlagName, type FlagValues, findFlagByExperimentalName, flags, isFlagName } from "./flags.js";
@@ -14,13 +13,10 @@ export class ConfigError extends Error {
   /** Marks the error as expected, so that it is logged without a stack trace. */
   readonly reason = "config";
   readonly exitCode: 1 | 2;
-  /** Warnings to log before the error. */
-  readonly warnings: readonly ConfigWarning[];
 
-  constructor(message: string, exitCode: 1 | 2 = 1, warnings: readonly ConfigWarning[] = []) {
+  constructor(message: string, exitCode: 1 | 2 = 1) {
     super(message);
     this.exitCode = exitCode;
-    this.warnings = warnings;
   }
 }
 

@@ -72,7 +72,7 @@ export class CaSync {
     return response === undefined ? undefined : Number(response.generation);
   }
 
-  /** Returns undefined if the member does not respond. The response of an earlier release lacks `oldClients`. */
+  /** Returns undefined if the member does not respond. */
   oldClientsOf(id: bigint): Promise<Pick<CaAnswer, "oldClients"> | undefined> {
     return this.#ask(id, { withOldClients: true });
   }

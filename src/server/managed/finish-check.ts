@@ -40,8 +40,7 @@ export function describeObstacles(
 ): string | undefined {
   const connected = reports.flatMap(({ response }) => response?.oldClients?.clients ?? []);
   const clients = connected.map(({ user, serial, host }) => `${formatUser(user)} at ${host} (serial ${serial})`);
-  const names = (matches: (report: MemberReport) => boolean): string[] =>
-    reports.filter(matches).map(({ name }) => name);
+  const silent = reports.flatMap(({ name, response }) => (response?.oldClients === undefined ? name : []));
   const obstacles = [
     describe(
       "these clients are still connected with certificates of the previous CA",
@@ -53,16 +52,7 @@ export function describeObstacles(
       usersWithOldCertificates(document, nowMs).map((user) => formatUser(truncateForLog(user) ?? "")),
       "issue new ones, or revoke the old ones",
     ),
-    describe(
-      "these members do not respond, so their clients are unknown",
-      names(({ response }) => response === undefined),
-      "start or remove them",
-    ),
-    describe(
-      "these members run an earlier release, which cannot report its clients",
-      names(({ response }) => response !== undefined && response.oldClients === undefined),
-      "upgrade them",
-    ),
+    describe("these members do not respond, so their clients are unknown", silent, "start or remove them"),
   ].flat();
   if (obstacles.length === 0) return undefined;
   return [...obstacles, "To finish anyway and cut off such clients, use --force."].join("\n");

@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { InputError } from "../../base/go/go-formats.js";
 import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
 import { decodeText } from "../../base/text/text-encoding.js";
 import { memberVersion } from "../../base/versions.js";
@@ -142,6 +143,7 @@ export function readToken(source: TokenSource): JoinToken | string {
   try {
     return parseToken(decodeText(readFileSync(source.path))) ?? `${source.path} ${problem}`;
   } catch (error) {
+    if (error instanceof InputError) return `${source.path} ${problem}`;
     if (!isSystemError(error)) throw error;
     return `cannot read the join token from ${source.path}: ${systemErrorMessage(error)}`;
   }

@@ -69,7 +69,6 @@ export function migrateDirectory(dataDir: string, release: string): string {
     const known = `storage versions ${versionForClients(oldestTarget)} to ${serverVersion}`;
     throw new OfflineRefused("unsupported", `cannot migrate to ${release}: litecd's SQLite store supports ${known}`);
   }
-  // The files of a killed member need converting even for the current version, because its earlier releases cannot read a lagging index.
   downgradeUnderLock(target, dir, (state) => assertClusterNotNewer(state, target, release));
   return storageVersionFor(target);
 }

@@ -1,22 +1,15 @@
 /** Recognizes the state of a member that did not shut down. Its last writes may be only in its Raft log. */
-import { readdirSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { sentinelFile } from "../raft-log/log-store.js";
 import { readSentinel } from "../raft-log/sentinel.js";
-import { followLink, stateFilePattern } from "../sqlite/data-directory-files.js";
+import { followLink } from "../sqlite/data-directory-files.js";
 import { hasWal, readOffline } from "../sqlite/read-offline.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
 import { stateSchema } from "../state/schema.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
 import { containsMember } from "./snapshot-files.js";
-
-/** Whether the state in a data directory has a WAL, which a clean shutdown does not leave. */
-export function wasKilled(dataDir: string): boolean {
-  const dir = join(dataDir, "member");
-  if (!containsMember(dir)) return false;
-  return readdirSync(dir).some((name) => stateFilePattern.test(name) && hasWal(join(dir, name)));
-}
 
 /** `path` is a readable state file, snapshot or data directory. Throws StorageRefused (`inUse`) and StorageFailure. */
 export function mayLackWrites(path: string): boolean {

@@ -93,7 +93,6 @@ interface Claim {
   /** Whether the last survey found the process connected to nobody. */
   isAlone: boolean;
   isDuplicate: boolean;
-  isWarned?: true;
 }
 
 /** The response from one URL in a survey. */
@@ -283,9 +282,7 @@ export class AddressBook {
       claim.isAlone = isComplete && !responded.some(({ view }) => showsConnected(view, process));
       if (!isComplete || this.connections.has(process.id)) continue;
       if (this.isHome(process.id, process.urls)) continue;
-      const objections = responded.filter((reply) => this.objects(reply, process));
-      if (objections.length === 0) this.accept(process, process.urls);
-      else this.warnOfEarlierRelease(claim, objections);
+      if (!responded.some((reply) => this.objects(reply, process))) this.accept(process, process.urls);
     }
     for (const caller of isComplete ? callers : []) {
       const { id, instance } = caller;
@@ -295,17 +292,6 @@ export class AddressBook {
       if (this.callers.get(id)?.instance === instance && !responded.some((reply) => this.objects(reply, caller)))
         this.accept(caller, caller.urls);
     }
-  }
-
-  private warnOfEarlierRelease(claim: Claim, objections: readonly Reply[]): void {
-    const urls = objections.flatMap(({ url, view }) => (view.process === undefined ? url : []));
-    if (urls.length === 0 || claim.isWarned === true) return;
-    claim.isWarned = true;
-    this.options.logger.warn("cannot accept a peer at a new address while a member of an earlier release responds", {
-      member: claim.process.id,
-      "earlier-release-at": urls,
-      hint: "run 'litectl member update' for the peer; without a quorum, upgrade or stop the member of the earlier release",
-    });
   }
 
   private searchUrls(claims: readonly Claim[]): readonly string[] {
@@ -344,13 +330,9 @@ export class AddressBook {
   }
 
   /** Whether a response forbids accepting a process at its announced URLs. */
-  private objects({ url, view }: Reply, process: PeerProcess): boolean {
+  private objects({ view }: Reply, process: PeerProcess): boolean {
     const { id, instance, urls } = process;
-    // An earlier release does not report its connections. It can only confirm a move that is already in its membership.
-    if (view.process === undefined) {
-      const stored = view.members.find((member) => member.id === id)?.peerUrls ?? [];
-      return !urls.includes(url) && !stored.some((one) => urls.includes(one));
-    }
+    if (view.process === undefined) return true;
     // A process that is connected to a copy of this member belongs to a copy of the cluster.
     const self = { id: this.options.memberId, instance: this.options.instance };
     if (view.process.id === id)

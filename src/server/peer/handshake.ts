@@ -6,7 +6,7 @@
  */
 
 import { Code, type WireStatus } from "../../../proto/status.js";
-import { litecdVersion } from "../../base/versions.js";
+import { compareVersions, litecdVersion } from "../../base/versions.js";
 import { parseStatus, statusFields } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { MemberId } from "../raft/types.js";
@@ -18,6 +18,9 @@ import { isBackupOrigin, isForcedOrigin } from "./origin.js";
  */
 export const protocolVersion = 1;
 
+/** The oldest release that can share a cluster with this one, as x.y. docs/reference/versions.md names it. */
+const oldestPeerRelease = "1.1";
+
 /** The caller's identity, parsed from the headers. Missing fields are undefined: a joining server has no ids yet. */
 export interface Hello {
   readonly clusterId: bigint | undefined;
@@ -27,7 +30,7 @@ export interface Hello {
   readonly serverVersion: string;
   /** See {@link PeerProcess}. */
   readonly instance: string;
-  /** The caller's configured peer URLs, or the stored ones if it is an earlier release. Empty if it sent none. */
+  /** The caller's configured peer URLs, or else the stored ones. Empty if it sent none. */
   readonly peerUrls: readonly string[];
   /** The origin of the caller's data. Undefined if the caller has not recorded an origin. */
   readonly origin?: string | undefined;
@@ -40,7 +43,7 @@ export interface Hello {
 /** One run of a member. Copies of a data directory have the same member id, but different instance ids. */
 export interface PeerProcess {
   readonly id: MemberId;
-  /** Random, and new at each start. Empty for an earlier release. */
+  /** Random, and new at each start. */
   readonly instance: string;
   /** The peer URLs in the process's flags. */
   readonly urls: readonly string[];
@@ -52,7 +55,7 @@ export interface CallerIdentity extends Pick<Hello, "origin" | "createdMs" | "re
   readonly from: MemberId;
   /** 0 if the caller has only a URL. */
   readonly to: MemberId;
-  /** The URLs in the membership. Earlier releases dial these without checking for a copy, so the configured URLs travel separately. */
+  /** The URLs in the membership. The configured URLs are part of `process`. */
   readonly peerUrls: readonly string[];
   readonly process?: Omit<PeerProcess, "id">;
 }
@@ -154,6 +157,14 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
         "members can be at most one version apart, so upgrade one version at a time",
     };
   }
+  if (compareVersions(/^\d+\.\d+/.exec(hello.serverVersion)?.[0] ?? "0", oldestPeerRelease) < 0) {
+    return {
+      kind: "protocol",
+      reason:
+        `the caller runs litecd ${hello.serverVersion}, which cannot share a cluster with ${litecdVersion}: ` +
+        "stop all members, and then start them all with the new release",
+    };
+  }
   if (clusterId !== gate.clusterId) {
     const theirs = clusterId?.toString(16) ?? "none";
     return {
@@ -198,7 +209,7 @@ function describeCreation(member: MemberId, createdMs: number): string {
 }
 
 /**
- * Returns a refusal if the two members have different origins. Both members log the refusal. Older versions neither send nor store an
+ * Returns a refusal if the two members have different origins. Both members log the refusal. Data of the first releases has no
  * origin. A caller without an origin is therefore refused only if it is known not to be a member.
  */
 function checkOrigin(from: MemberId, theirs: string | undefined, gate: HandshakePolicy): Refusal | undefined {

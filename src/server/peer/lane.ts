@@ -118,7 +118,8 @@ export class Lane {
   /** Closes the stream if its process no longer counts as the peer. */
   disconnectIfRefused(): void {
     const { stream, options } = this;
-    const refusal = stream && options.events.refusal(this.processOf(stream), stream.endpoint.url);
+    const refusal =
+      stream && options.events.refusal(readProcess(this.options.to, stream.call.responseHeaders), stream.endpoint.url);
     if (refusal !== undefined) this.disconnect(refusal.reason);
   }
 
@@ -205,7 +206,7 @@ export class Lane {
     this.stream = stream;
     this.inflightBytes = 0;
     this.wasUp = true;
-    this.options.events.up(this.processOf(stream), stream.endpoint.url);
+    this.options.events.up(readProcess(this.options.to, stream.call.responseHeaders), stream.endpoint.url);
     const end = await stream.call.ended;
     this.stream = undefined;
     const unsent = this.queue.drain();
@@ -238,7 +239,7 @@ export class Lane {
       const opened = await stream.call.opened;
       if (opened === "open") {
         // The check and its use are one synchronous step, so that the two lanes cannot accept different processes.
-        const refusal = events.refusal(this.processOf(stream), endpoint.url);
+        const refusal = events.refusal(readProcess(this.options.to, stream.call.responseHeaders), endpoint.url);
         if (refusal === undefined) return this.serve(stream);
         reason = refusal.reason;
         stream.call.cancel(reason);
@@ -253,12 +254,6 @@ export class Lane {
     events.failed(reason ?? "the peer has no valid URL");
     if (this.wasUp && refusedCount === endpoints.length) events.refused();
     return 0;
-  }
-
-  private processOf(stream: RaftStream): PeerProcess {
-    const process = readProcess(this.options.to, stream.call.responseHeaders);
-    // An earlier release sends no URLs in its response.
-    return process.urls.length > 0 ? process : { ...process, urls: [stream.endpoint.url] };
   }
 
   private open(endpoint: PeerEndpoint, openTimeoutMs: number): RaftStream {

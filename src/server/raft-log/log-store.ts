@@ -5,8 +5,8 @@
  * The sentinel is a small extra file that records the last durable log position. It reveals whether entries were lost from the end of the
  * log (see sentinel.ts).
  *
- * SQLite writes whole pages, so a running member uses small pages to keep the write for one entry small. Earlier releases refuse such a
- * file. Closing the store therefore restores the standard page size.
+ * SQLite writes whole pages, so a running member uses small pages to keep the write for one entry small. A file with
+ * larger pages is converted when it is opened.
  */
 
 import { join } from "node:path";
@@ -22,7 +22,7 @@ import {
 } from "../sqlite/data-directory-files.js";
 import { type CheckStep, Database } from "../sqlite/database.js";
 import { standardPageBytes } from "../sqlite/page-size.js";
-import { isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 import { assertSound, checkedEnd, checkedEntries, entriesMissing, kindCodes } from "./entry-rows.js";
 import {
   assertIdentity,
@@ -267,13 +267,6 @@ class SqliteLogStore implements PipelinedLogStore {
 
   close(): void {
     this.#sentinel.close();
-    try {
-      this.#database.changePageSize(standardPageBytes);
-    } catch (error) {
-      if (!isDiskFull(error)) throw error;
-      // The disk filled up while the file was outside WAL mode. The file is intact, and the next start returns it to WAL mode.
-      this.#database.abandon();
-    }
     this.#database.close();
   }
 

@@ -1,7 +1,7 @@
-/** The schema of raft.db, its migrations, and the encoding of its single-row tables. */
+/** The schema of raft.db, and the encoding of its single-row tables. */
 import type { HardState, MemberId, Membership } from "../raft/types.js";
 import { decodeId, encodeId, fieldsChecksum, rowChecksum } from "../sqlite/checksum.js";
-import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
+import type { Schema } from "../sqlite/migrations.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { LogBase, StoredMember } from "./types.js";
 
@@ -30,26 +30,10 @@ const tables = `
     founders TEXT NOT NULL, created INTEGER NOT NULL, boot INTEGER NOT NULL, crc INTEGER
   ) STRICT`;
 
-/** Schema version 2 adds the `founders` column, which holds the initial members. Some version 1 files already have the column. */
-const addInitialMembers: SchemaStep = {
-  forward: (database) => {
-    if (!hasInitialMembersColumn(database))
-      database.exec("ALTER TABLE ident ADD COLUMN founders TEXT NOT NULL DEFAULT '[]'");
-  },
-};
-
-function hasInitialMembersColumn(database: MigrationConnection): boolean {
-  return database.prepare("SELECT 1 FROM pragma_table_info('ident') WHERE name = 'founders'").get() !== undefined;
-}
-
-/** Version 3 adds a checksum to `ident`. An existing row gets its checksum at the next start. */
-const addIdentityChecksum: SchemaStep = {
-  forward: (database) => database.exec("ALTER TABLE ident ADD COLUMN crc INTEGER"),
-};
-
 export const logSchema: Schema = {
   create: tables,
-  steps: [addInitialMembers, addIdentityChecksum],
+  oldest: 3,
+  steps: [],
   allowsAnyPageSize: true,
 };
 

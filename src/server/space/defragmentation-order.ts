@@ -87,7 +87,6 @@ export class DefragmentationOrder {
     const activeSinceMs = peers.activeSinceMs(id);
     if (report === "unreachable" || activeSinceMs === undefined) return "is unreachable";
     if (clock.monotonicMs() - activeSinceMs < connectedMsMin) return "has only just connected";
-    if (report === "unsupported") return undefined;
     if (report.paused) return "is paused for lack of disk space";
     return report.leader !== core.leader || report.appliedIndex < appliedIndexMin ? "is lagging" : undefined;
   }

@@ -1,8 +1,5 @@
-/**
- * Polls the other members for their space reports. A release that predates the request responds with "unknown method", and counts as a
- * member without auto-maintenance.
- */
-import { status, WireError } from "../../../proto/status.js";
+/** Polls the other members for their space reports. */
+import { WireError } from "../../../proto/status.js";
 import type { Peers } from "../replica/types.js";
 import type { StateReader } from "../state/types.js";
 import type { PeerReport, PeerSample } from "./policy/sample.js";
@@ -50,9 +47,7 @@ export class PeerReports {
     if (!this.isActive(id)) return "unreachable";
     try {
       const { kind } = await peers.ask(id, { kind: { $case: "space", value: {} } }, { timeoutMs });
-      if (kind?.$case === "space") return kind.value;
-      const isUnknown = kind?.$case === "failure" && kind.value.message === status.UnknownMethod.message;
-      return isUnknown ? "unsupported" : "unreachable";
+      return kind?.$case === "space" ? kind.value : "unreachable";
     } catch (error) {
       if (error instanceof WireError) return "unreachable";
       throw error;

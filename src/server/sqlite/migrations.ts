@@ -7,10 +7,10 @@ import { StorageRefused } from "./storage-errors.js";
 /** The SQLite connection that a migration step receives. A transaction is already open. */
 export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare">;
 
-/** Migrates a file from one version to the next. The first entry of {@link Schema.steps} produces version 2, and so on. */
+/** Migrates a file from one version to the next. The first entry of {@link Schema.steps} starts from {@link Schema.oldest}. */
 export interface SchemaStep {
   readonly forward: (database: MigrationConnection) => void;
-  /** Reverts this step. Undefined if no litecd release uses the previous schema version, since no downgrade can then need that version. */
+  /** Reverts this step. Undefined if no downgrade can reach a release with the previous schema version. */
   readonly downMigration?: DownMigration | undefined;
 }
 
@@ -24,6 +24,8 @@ export interface DownMigration {
 export interface Schema {
   /** SQL that creates the latest schema in an empty file. */
   readonly create: string;
+  /** The first version that a release has used. */
+  readonly oldest: number;
   readonly steps: readonly SchemaStep[];
   /** Whether a file may have another page size than the standard one. */
   readonly allowsAnyPageSize?: boolean;
@@ -33,8 +35,8 @@ export interface Schema {
 export const applicationId = 0x6c697465;
 
 /** Returns the latest schema version, which is the one that this litecd uses. */
-export function latestSchemaVersion({ steps }: Schema): number {
-  return steps.length + 1;
+export function latestSchemaVersion({ oldest, steps }: Schema): number {
+  return oldest + steps.length;
 }
 
 export interface SchemaTarget {
@@ -57,7 +59,7 @@ export interface SchemaTarget {
  * Creates the latest schema in an empty file, or applies all pending migrations to an older file in one transaction. Throws StorageRefused
  * with one of these reasons:
  *
- * - `unsupportedVersion`: the file has a newer schema.
+ * - `unsupportedVersion`: the file has a newer schema, or one from before the first release.
  * - `foreign`: the file belongs to another application.
  * - `olderVersion`: the file has an older schema, and the connection is read-only.
  */
@@ -70,6 +72,11 @@ export function migrateUp(connection: BetterSqlite3.Database, { path, schema, ac
   if (connection.pragma("application_id", { simple: true }) !== applicationId || found < 1) {
     throw new StorageRefused("foreign", `${path} is not a litecd database`);
   }
+  if (found < schema.oldest)
+    throw new StorageRefused(
+      "unsupportedVersion",
+      `${path} has schema version ${found}, which no release has used: open it with litecd 1.1 first`,
+    );
   if (found === known) return;
   if (found > known) throw new StorageRefused("unsupportedVersion", tooNewMessage(path, found, known));
   if (access === "readOnly") {
@@ -80,7 +87,7 @@ export function migrateUp(connection: BetterSqlite3.Database, { path, schema, ac
     );
   }
   migrate(connection, known, () => {
-    for (const step of schema.steps.slice(found - 1)) step.forward(connection);
+    for (const step of schema.steps.slice(found - schema.oldest)) step.forward(connection);
   });
 }
 
@@ -92,7 +99,7 @@ export function schemaVersionFor(schema: Schema, release: string): number {
   const lastRetainedStep = schema.steps.findLastIndex(({ downMigration }) => {
     return downMigration === undefined || compareVersions(downMigration.lastWithout, release) < 0;
   });
-  return lastRetainedStep + 2;
+  return schema.oldest + lastRetainedStep + 1;
 }
 
 /**
@@ -103,7 +110,8 @@ export function migrateDown(connection: BetterSqlite3.Database, schema: Schema, 
   const version = schemaVersionFor(schema, release);
   if (version === latestSchemaVersion(schema)) return;
   migrate(connection, version, () => {
-    for (const { downMigration } of schema.steps.slice(version - 1).toReversed()) downMigration?.back(connection);
+    for (const { downMigration } of schema.steps.slice(version - schema.oldest).toReversed())
+      downMigration?.back(connection);
   });
 }
 

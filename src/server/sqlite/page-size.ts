@@ -9,7 +9,7 @@ import { freeBytesIn } from "../../base/files/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { asFailure, isDiskFull } from "./storage-errors.js";
 
-/** The page size of state files, and of every file that a stopped member leaves. Earlier releases refuse any other size. */
+/** The page size of state files. */
 export const standardPageBytes = 4096;
 
 /** The conversion needs space for a checkpoint, the journal and the new pages. Each of the three is about the size of the database. */

@@ -81,43 +81,6 @@ export const smallTables = [
   "auth_permission",
 ];
 
-/** Version 2 adds users, roles and permissions. It also creates the `removed` and `mark` tables, which early version 1 files lack. */
-const addAuth: SchemaStep = {
-  forward: (database) =>
-    database.exec(`
-      CREATE TABLE IF NOT EXISTS removed(id BLOB PRIMARY KEY NOT NULL) STRICT, WITHOUT ROWID;
-      CREATE TABLE IF NOT EXISTS mark(idx INTEGER PRIMARY KEY, hash INTEGER NOT NULL) STRICT;
-      CREATE TABLE auth_user(
-        name TEXT PRIMARY KEY NOT NULL, password_hash TEXT NOT NULL, no_password INTEGER NOT NULL, roles TEXT NOT NULL
-      ) STRICT, WITHOUT ROWID;
-      CREATE TABLE auth_role(name TEXT PRIMARY KEY NOT NULL) STRICT, WITHOUT ROWID;
-      CREATE TABLE auth_permission(
-        role TEXT NOT NULL, key BLOB NOT NULL, range_end BLOB NOT NULL, type INTEGER NOT NULL,
-        PRIMARY KEY (role, key, range_end)
-      ) STRICT, WITHOUT ROWID`),
-};
-
-/** The tables to which version 3 adds a checksum. Do not edit this list, because an existing migration must never change. */
-const checksummedTables = [
-  "cur",
-  "meta",
-  "lease",
-  "member",
-  "removed",
-  "mark",
-  "alarm",
-  "auth_user",
-  "auth_role",
-  "auth_permission",
-];
-
-/** Version 3 adds a checksum to every row. An existing row gets its checksum when the row is next written. */
-const addChecksums: SchemaStep = {
-  forward: (database) => {
-    for (const table of checksummedTables) database.exec(`ALTER TABLE ${table} ADD COLUMN crc INTEGER`);
-  },
-};
-
 /** Version 4 adds `young`, the staging table for new keys in a large store. */
 const addStagingTable: SchemaStep = {
   forward: (database) =>
@@ -127,13 +90,6 @@ const addStagingTable: SchemaStep = {
         lease INTEGER NOT NULL, dead INTEGER NOT NULL, crc INTEGER
       ) STRICT, WITHOUT ROWID;
       CREATE INDEX young_lease ON young(lease) WHERE lease <> 0`),
-  downMigration: {
-    lastWithout: "3.7",
-    back: (database) =>
-      database.exec(`
-        INSERT INTO cur(key, id, crt, ver, lease, dead, crc) SELECT key, id, crt, ver, lease, dead, crc FROM young ORDER BY key;
-        DROP TABLE young`),
-  },
 };
 
 /** Version 5 adds `moment`, the timestamps and authors of revisions. */
@@ -145,11 +101,6 @@ const addTimestamps: SchemaStep = {
         crc INTEGER
       ) STRICT;
       CREATE INDEX moment_time ON moment(time) WHERE doubt = 0`),
-  downMigration: {
-    lastWithout: "3.7",
-    back: (database) =>
-      database.exec("DROP TABLE moment; DELETE FROM meta WHERE k IN ('time', 'time_sure', 'time_waiting')"),
-  },
 };
 
-export const stateSchema: Schema = { create: tables, steps: [addAuth, addChecksums, addStagingTable, addTimestamps] };
+export const stateSchema: Schema = { create: tables, oldest: 3, steps: [addStagingTable, addTimestamps] };

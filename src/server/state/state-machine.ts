@@ -48,6 +48,9 @@ import type { Counters } from "./counters.js";
 import type { StateStore } from "./file/state-file-connection.js";
 import { compact } from "./kv/compaction-step.js";
 import { attachedKeys } from "./kv/key-pages.js";
+import { type Responder, ResponseBudget } from "./kv/response-budget.js";
+import { revisionChangesMax } from "./kv/revision-table.js";
+import { txn } from "./kv/txn.js";
 import {
   assertChangesFit,
   assertExists,
@@ -59,10 +62,7 @@ import {
   put,
   RevisionWriter,
   reusesExisting,
-} from "./kv/operations.js";
-import { type Responder, ResponseBudget } from "./kv/response-budget.js";
-import { revisionChangesMax } from "./kv/revision-table.js";
-import { txn } from "./kv/txn.js";
+} from "./kv/writes.js";
 import { changeMembers, downgrade, publishMember, setClusterVersion, setTrust } from "./membership-commands.js";
 import { commandAuthor, type TimestampRecorder } from "./time/timestamp-recorder.js";
 import type {

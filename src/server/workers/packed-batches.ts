@@ -5,8 +5,8 @@
 import type { ResponseOp } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
 import type { Entry, EntryKind } from "../raft/types.js";
-import type { PreviousReader } from "../state/kv/operations.js";
 import { headerInTxn } from "../state/kv/txn.js";
+import type { PreviousReader } from "../state/kv/writes.js";
 import type { Applied, CommandResponse, CommandResult } from "../state/types.js";
 import { encodeLongResult, getEncodedList } from "./encoded-responses.js";
 import { packedSize, readChanges, writeChanges } from "./packed-changes.js";

@@ -3,8 +3,8 @@
  * million keys therefore costs the main thread nothing unless there are watchers.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { type PreviousReader, StoredChange } from "../state/kv/operations.js";
 import { revisionId } from "../state/kv/revision-table.js";
+import { type PreviousReader, StoredChange } from "../state/kv/writes.js";
 import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
 import type { SlotReader, SlotSize, SlotWriter } from "./transfer-buffer.js";
 

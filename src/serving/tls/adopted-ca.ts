@@ -1,6 +1,6 @@
 /** Reads the CA that `litecd init` adopts, and refuses one whose serving certificates some clients would reject. */
 import type { X509Certificate } from "node:crypto";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import { parseCertificateFields } from "../../certificates/der-parser.js";
 import { type KeyPair, namesIssuerSerial, signingAlgorithm } from "../../certificates/issue.js";
 import { allowsPurpose } from "../../certificates/key-usage-check.js";
@@ -9,7 +9,7 @@ import { type NamedFile, type NamedKeyPair, parseCertificates, parsePrivateKey, 
 
 const otherWay = "use another CA, or start litecd with etcd's flags and your own certificates";
 
-const read = (file: NamedFile): Buffer => Buffer.from(decodeText(readNamed(file)));
+const read = (file: NamedFile): Buffer => Buffer.from(decodePem(readNamed(file)));
 
 /** The file of certificates may be in any order. `issuers` lead from an intermediate CA to its root. Throws {@link TlsRefused}. */
 export function readAdoptedCa(files: NamedKeyPair, nowMs: number): KeyPair & { readonly issuers: readonly string[] } {

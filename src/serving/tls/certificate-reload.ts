@@ -7,7 +7,7 @@
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import type { Logger } from "../../runtime/logger.js";
 import { type TlsProtocol, TlsRefused } from "./config.js";
 import {
@@ -159,7 +159,7 @@ export class Credentials {
  * Converts to UTF-8 without a byte order mark. OpenSSL cannot read UTF-16, and does not find a PEM block that follows a byte order mark.
  */
 function toUtf8(bytes: Buffer | undefined): Buffer | undefined {
-  return bytes === undefined ? undefined : Buffer.from(decodeText(bytes));
+  return bytes === undefined ? undefined : Buffer.from(decodePem(bytes));
 }
 
 function definedOptions({ cert, key, ca }: FileContents): SecureContextOptions {

@@ -4,7 +4,7 @@
  * operator's responsibility. While the file is unusable, every certificate is rejected, because the file may revoke any of them.
  */
 import type { X509Certificate } from "node:crypto";
-import { decodeText } from "../../base/text/text-encoding.js";
+import { decodePem } from "../../base/text/text-encoding.js";
 import {
   DerError,
   type DerValue,
@@ -70,7 +70,7 @@ function parseSerials({ flag, path }: NamedFile, bytes: Buffer): ReadonlySet<big
 
 /** Returns the CRLs in a file: one or more in PEM, or one in DER. Throws {@link DerError}. */
 function extractLists(bytes: Buffer): readonly Uint8Array[] {
-  const text = decodeText(bytes);
+  const text = decodePem(bytes);
   if (!text.includes("-----BEGIN ")) return [bytes];
   const lists = text.matchAll(/-----BEGIN (?:X509 )?CRL-----([^-]*)-----END (?:X509 )?CRL-----/g);
   const found = Array.from(lists, ([, base64 = ""]) => Buffer.from(base64, "base64"));

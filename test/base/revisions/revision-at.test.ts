@@ -7,14 +7,7 @@ import { revisionAt } from "../../../src/client/kv/revision-times.js";
 const past = { time: new Date(100_250), isWholeSecond: false };
 const format = (time: Date): string => `${time.getTime()}`;
 const response = { revision: 7n, uncertain: false, earliestSeconds: 1n };
-const olderServer = async ({ seconds }: { seconds: bigint }) => ({ ...response, revision: seconds < 100n ? 4n : 7n });
 const restoredServer = async () => ({ ...response, orderedRevision: 7n, uncertain: true, backupEndMs: 50_000n });
-
-it("warns about all writes of the second if the server records whole seconds", async () => {
-  expect((await findRevision(olderServer, past, format)).unordered).toBe(
-    "revisions 5 to 7 are included, but may be later than 100250: written within the same second",
-  );
-});
 
 it("reports where the history of a restored backup ends", async () => {
   expect(await findRevision(restoredServer, past, format)).toMatchObject({

@@ -32,13 +32,17 @@ describe("utf8Chunks", () => {
     ["binary data", Buffer.of(0xef, 0xbb, 0, 0xff), Buffer.of(0xef, 0xbb, 0, 0xff)],
     ["a partial byte order mark", Buffer.of(0xef, 0xbb), Buffer.of(0xef, 0xbb)],
     ["empty input", Buffer.alloc(0), Buffer.alloc(0)],
-    // An invalid sequence must not be converted to a valid character.
-    ["UTF-16 with a lone surrogate", Buffer.from(`${mark}a\ud83db`, "utf16le"), Buffer.from([0x61, 0xff, 0x62])],
-    ["UTF-16 truncated within a character", utf16be(`${mark}a😀`).subarray(0, 7), Buffer.of(0x61, 0xff)],
   ])("converts %s to UTF-8", async (_, bytes, expected) => {
     for (const chunkBytes of [1, 2, 3, 5, 100]) {
       expect(await joined(utf8Chunks(cut(bytes, chunkBytes)))).toEqual(expected);
     }
+  });
+
+  it.each([
+    ["a lone surrogate", Buffer.from(`${mark}a\ud83db`, "utf16le")],
+    ["a truncated character", utf16be(`${mark}a😀`).subarray(0, 7)],
+  ])("refuses UTF-16 with %s", async (_, bytes) => {
+    await expect(joined(utf8Chunks(cut(bytes, 3)))).rejects.toThrow("not valid UTF-16");
   });
 
   it("yields complete input immediately, since the sender may be waiting for a response", async () => {

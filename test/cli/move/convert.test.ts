@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { BackupFolder, caughtUp } from "../../cluster/backup/backup-folder.js";
-import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "../../cluster/released-version.js";
+import { Archive, describeStore as describeArchived, releases } from "../../cluster/released/archives.js";
 import { etcdIn, Member, residentLitecd } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
@@ -118,25 +118,12 @@ describe("snapshot convert", () => {
     expect(await describeStore(theirs)).toEqual(await describeStore(ours));
   });
 
-  it.skipIf(!hasReleasedCommits).each(releasedCommits)(
-    "reads a snapshot of the release %s",
-    { timeout: 300_000 },
-    async (commit) => {
-      await using member = await Member.create(await buildReleasedVersion(commit), flags);
-      await member.start();
-      await using ours = createClient({ endpoints: member.endpoint });
-      await putMany(ours, 300);
-      await ours.put("leased", "", { ttl: 600 });
-      // ebcdee7 can tear its snapshot, and then crash, if a step of the compaction commits during the copy.
-      await ours.compact((await ours.delete({ prefix: "many/1" })).header.revision, { physical: true });
-      await ours.raw.auth.userAdd({ name: "ann", password: "hers" });
-      await ours.delete({ prefix: "many/2" });
-      await using etcd = await moveToEtcd(member);
-      await using theirs = createClient({ endpoints: etcd.endpoint });
-      expect(await describeStore(theirs)).toEqual(await describeStore(ours));
-      expect((await theirs.raw.auth.userList({})).users).toEqual(["ann"]);
-    },
-  );
+  it.each(releases)("reads a snapshot of the release %s", async (release) => {
+    using archive = Archive.unpack(release, "files");
+    await using etcd = await startEtcdFrom(archive.path("snapshot.db"), archive.path("etcd.db"));
+    await using theirs = createClient({ endpoints: etcd.endpoint });
+    expect(await describeArchived(theirs)).toEqual(archive.expected);
+  });
 
   it("reads the output of backup restore", async () => {
     using folder = new BackupFolder();

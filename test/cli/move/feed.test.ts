@@ -3,8 +3,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import type { MovingCluster } from "../../../src/cli/transfer/revisions/moving-cluster.js";
-import { RevisionFeed } from "../../../src/cli/transfer/revisions/revision-feed.js";
+import type { MovingCluster } from "../../../src/cli/transfer/move-cluster/moving-cluster.js";
+import { RevisionFeed } from "../../../src/cli/transfer/move-cluster/revision-feed.js";
 
 const last = 70_500;
 

@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import { Event } from "../../../proto/gen/etcd/kv.js";
 import { type Compare, Compare_CompareResult, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Revision } from "../../../src/cli/transfer/mirror-events.js";
-import { guardedTxns } from "../../../src/cli/transfer/revisions/replay-request.js";
+import { guardedTxns } from "../../../src/cli/transfer/move-cluster/replay-request.js";
 import { fc } from "../../support/fast-check.js";
 
 type State = ReadonlyMap<number, { readonly modRevision: bigint; readonly version: bigint }>;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
 import { moveMetadata } from "../../../src/admin/transfer/fence-calls.js";
-import { isLockLease } from "../../../src/cli/transfer/revisions/moving-cluster.js";
+import { isLockLease } from "../../../src/cli/transfer/move-cluster/moving-cluster.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../../src/server/testing/types.js";

@@ -1,6 +1,6 @@
 /** Tests `make-mirror --keep-revisions`: what arrives, and what the mirror refuses. Needs `dist`. */
 import { describe, expect, it } from "vitest";
-import { LagMeter } from "../../../src/cli/transfer/revisions/lag-meter.js";
+import { LagMeter } from "../../../src/cli/transfer/move-cluster/lag-meter.js";
 import { bytes, type EtcdClient, op } from "../../../src/client/index.js";
 import { startEtcd37Gate } from "../../support/network/etcd-3.7-gate.js";
 import { litectl } from "../captured.js";

@@ -1,9 +1,8 @@
 /** The ways in which a backup can be unusable although its uploads succeed: another history, lost or unreadable objects, differing flags. */
 
-import { execFileSync } from "node:child_process";
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { litectl } from "../../cli/captured.js";
 import { scrape } from "../../server/metrics/scrape.js";
@@ -12,10 +11,8 @@ import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
 import { hasS3Server } from "../../support/backup/s3-server.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
-import { buildReleasedVersion, firstBackupCommit, hasReleasedCommits } from "../released-version.js";
 import {
   BackupFolder,
-  backupState,
   caughtUp,
   faults,
   healthy,
@@ -348,60 +345,5 @@ describe("members with different flags", () => {
     await expectFault(leader, /m2 cannot read the leader's backup/);
     other.endOutage();
     await healthy(leader);
-  });
-
-  it.runIf(hasReleasedCommits)("work with the release that introduced the backup", { timeout: 300_000 }, async () => {
-    const released = await buildReleasedVersion(firstBackupCommit);
-    using folder = new BackupFolder();
-    await using cluster = await Cluster.create({
-      program: residentLitecd,
-      size: 2,
-      flags: [...folder.flags, ...flags],
-    });
-    const [current, old] = [cluster.member(1), cluster.member(2)];
-    old.program = released;
-    await Promise.all([current.start(), old.start(["--backup-retention=0"])]);
-    for (const leader of [old, current]) {
-      await lead(leader, cluster);
-      await addSnapshots(current, 3);
-      if (leader === old)
-        expect((await litectl(["backup", "status", `--endpoints=${old.endpoint}`])).stdout).toContain(
-          "earlier release",
-        );
-      expect((await healthy(current)).warnings).toContainEqual(
-        expect.stringMatching(/m2 runs an earlier release.* deletes by its own/),
-      );
-    }
-    expect(hasBase(folder)).toBe(true);
-    await old.end("SIGTERM");
-    old.program = residentLitecd;
-    await old.start();
-    await vi.waitFor(async () => expect(await write(current).then(() => hasBase(folder))).toBe(false), polling);
-    const { revision } = await backupState(current, true);
-    await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
-    const restore = [
-      join(released.args[0]!, "../litectl.js"),
-      "backup",
-      "restore",
-      folder.url,
-      `--output=${folder.root}/db`,
-    ];
-    expect(execFileSync(released.command, restore, { encoding: "utf8" })).toContain(`Restored revision ${revision} `);
-
-    // That release splices two histories. After the upgrade, the log no longer shows where.
-    using spliced = new BackupFolder();
-    await using member = await Member.create(released);
-    const timeline = await rollBack(member, spliced.flags, []);
-    await member.start([...spliced.flags, ...shortLog]);
-    for (let round = 0; round < 2; round++) await write(member, 30).then(() => caughtUp(member));
-    await member.end("SIGTERM");
-    await expect(spliced.restoreKeys(timeline)).rejects.toThrow("hash");
-    member.program = residentLitecd;
-    await member.start(spliced.flags);
-    expect(await spliced.restoreKeys((await healthy(member)).timeline)).toHaveLength(30);
-    await expect.poll(async () => (await healthy(member)).warnings.join(), polling).toContain("could miss a rollback");
-    await expect
-      .poll(async () => (await healthy(member).then(() => spliced.onlyTimeline())).startIndex, polling)
-      .toBeGreaterThan(0);
   });
 });

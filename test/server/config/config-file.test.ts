@@ -7,30 +7,24 @@ const line = "--config-file c.yaml";
 
 describe("an unquoted string that YAML reads as another type", () => {
   it.each([
-    ["1e3", "1000"],
-    ["5e10", "50000000000"],
-    ["0123", "83"],
-    ["0x1F", "31"],
-    ["0b11", "3"],
-    ["1_000", "1000"],
-    [".5", "0.5"],
-    ["1.10", "1.1"],
-    ["+5", "5"],
-    ["-.inf", "-Infinity"],
-    [".NaN", "NaN"],
-    ["12345678901234567890", "12345678901234567000"],
-  ])("is rejected if converting the number back would change it: %s", (written, before) => {
+    "1e3",
+    "5e10",
+    "0123",
+    "0x1F",
+    "0b11",
+    "1_000",
+    ".5",
+    "1.10",
+    "+5",
+    "-.inf",
+    ".NaN",
+    "12345678901234567890",
+  ])("is rejected if converting the number back would change it: %s", (written) => {
     for (const key of ["name", "initial-cluster-token", "data-dir", "host-whitelist", "discovery-srv"]) {
       expect(parse(line, file(`${key}: ${written}`))).toEqual({
         kind: "error",
         exitCode: 1,
         message: `${key}: ${written} in the config file is a number in YAML, but must be a quoted string: ${key}: "${written}"`,
-        warnings: [
-          {
-            message: expect.stringMatching(/^litecd 0\.1\.0 read this unquoted number as a different string/) as string,
-            fields: { written: `${key}: ${written}`, keeps: `${key}: "${before}"` },
-          },
-        ],
       });
     }
     expect(configOf(line, file(`name: "${written}"`)).name).toBe(written);

@@ -7,14 +7,6 @@ const { peer, client } = await createCas(Date.now());
 const authorities = { generation: 3, current: { peer: peer.cert, client: client.cert } };
 const document = { authorities, tokens: [], certificates: [] };
 
-it("does not take the response of an earlier release for an empty list of clients", () => {
-  const current = { name: '"m1"', response: { oldClients: { clients: [] } } };
-  expect(describeObstacles(document, [current], 0)).toBeUndefined();
-  expect(describeObstacles(document, [current, { name: '"m2"', response: { oldClients: undefined } }], 0)).toContain(
-    'an earlier release, which cannot report its clients: "m2"; upgrade them',
-  );
-});
-
 it("names each client once, and at most ten", () => {
   const clients = Array.from({ length: 11 }, (_, at) => ({ user: `u${at}`, serial: "a", host: "10.0.0.9" }));
   const reports = ["m1", "m2"].map((name) => ({ name, response: { oldClients: { clients } } }));

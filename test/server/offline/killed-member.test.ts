@@ -22,7 +22,7 @@ function plainView({ dataDir }: Member): unknown[] {
 it.each([
   ["migrate", ["--target-version", "3.7"]],
   ["defrag", []],
-])("utl %s merges the key index, so that earlier releases can open the directory", async (command, flags) => {
+])("utl %s merges the key index, so that sqlite3 shows all keys", async (command, flags) => {
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
   await member.start();
   const client = createClient({ endpoints: [member.endpoint] });
@@ -36,7 +36,7 @@ it.each([
   const hashKv = () => litectl(["utl", "hashkv", member.dataDir]);
   const before = await hashKv();
   const converted = await litectl(["utl", command, "--data-dir", member.dataDir, ...flags]);
-  expect([converted.exitCode, converted.stderr.includes("converted the files")]).toEqual([0, command === "migrate"]);
+  expect(converted.exitCode).toBe(0);
   expect(plainView(member)).toEqual([5, ["a", "b"]]);
   expect(await hashKv()).toMatchObject({ stdout: before.stdout, exitCode: 0 });
   await member.start();

@@ -41,7 +41,6 @@ async function survey() {
 }
 
 const urlsOf = (id: bigint) => book.addresses().find((address) => address.id === id)?.peerUrls;
-const members = (url: string) => [{ id: 1n, name: "", peerUrls: [url], clientUrls: [], learner: false }];
 const report = (pingMs: number, reportMs: number) => [
   { id: 1n, instance: "a", url: "one", sinceMs: 0, pingMs, reportMs },
 ];
@@ -107,19 +106,6 @@ describe("a member at a new URL", () => {
     await survey();
     expect(book.refusal(moved)?.kind).toBe("address");
     views = { three: { process: third } };
-    await survey();
-    expect(book.refusal(moved)).toBeUndefined();
-  });
-
-  it("waits for a member of an earlier release until that member has the new URL", async () => {
-    views = { three: { members: members("one") } };
-    for (let round = 0; round < 10; round++) {
-      await survey();
-      expect(book.refusal(moved)?.kind).toBe("address");
-    }
-    expect(book.problems()).toEqual([{ id: 1n, urls: moved.urls, kind: "refused" }]);
-    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("earlier release"), expect.anything());
-    views = { three: { members: members("elsewhere") } };
     await survey();
     expect(book.refusal(moved)).toBeUndefined();
   });

@@ -29,7 +29,7 @@ function openDatabase(more: Partial<DatabaseOptions> = {}): Database {
     journalSizeLimitBytes: 64 * 1024 * 1024,
     cacheSizeKib: 8 * 1024,
     busyTimeoutMs: 0,
-    schema: { create: "CREATE TABLE t(n INTEGER NOT NULL) STRICT", steps: [] },
+    schema: { create: "CREATE TABLE t(n INTEGER NOT NULL) STRICT", oldest: 1, steps: [] },
     ...more,
   });
   open.push(database);

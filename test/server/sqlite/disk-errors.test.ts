@@ -37,7 +37,7 @@ function open(options: Partial<DatabaseOptions> = {}): Database {
     journalSizeLimitBytes: 0,
     cacheSizeKib: 100,
     busyTimeoutMs: 0,
-    schema: { create: "CREATE TABLE t(n INTEGER) STRICT", steps: [] },
+    schema: { create: "CREATE TABLE t(n INTEGER) STRICT", oldest: 1, steps: [] },
     onFailure,
     ...options,
   });

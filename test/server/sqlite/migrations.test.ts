@@ -1,32 +1,28 @@
 /** Tests of schema migrations: a new file and a migrated file have the same tables, a migration is atomic, and a newer file is refused. */
-import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { gunzipSync } from "node:zlib";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { hashKvAt, snapshotStatus } from "../../../src/server/offline/snapshot-status.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { logSchema } from "../../../src/server/raft-log/schema.js";
 import { Database } from "../../../src/server/sqlite/database.js";
-import { downgradeFile, upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
+import { upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
 import { receiveStateFile } from "../../../src/server/state/file/inspect-state-file.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
+import { openState } from "../../../src/server/state/file/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { inspectStateFile, StateFixture, stageKeys } from "../state/state-fixture.js";
+import { Archive } from "../../cluster/released/archives.js";
+import { inspectStateFile } from "../state/state-fixture.js";
 
-/** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */
-const firstMember = new URL("first-member/", import.meta.url);
-
+/** The data of the first release: both files have schema version 3. */
+let archive: Archive;
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), "litecd-schema-"));
-  for (const name of readdirSync(firstMember)) {
-    writeFileSync(join(dir, name.slice(0, -".gz".length)), gunzipSync(readFileSync(new URL(name, firstMember))));
-  }
+  archive = Archive.unpack("2caef0a", "1-SIGTERM");
+  dir = archive.path("m1/member");
 });
-afterEach(() => rmSync(dir, { recursive: true }));
+afterEach(() => archive[Symbol.dispose]());
 
 function open(path: string, schema: Schema): Database {
   const [synchronous, lockingMode] = ["FULL", "normal"] as const;
@@ -62,14 +58,19 @@ describe.each([
   ["raft.db", logSchema],
   ["state-1.db", stateSchema],
 ])("%s", (name, schema) => {
-  it("has the same tables whether it is new or migrated from the first version", () => {
+  it("has the same tables whether it is new or migrated from the first release", () => {
     const [old, fresh] = [join(dir, name), join(dir, "new.db")];
-    expect(versionIn(old)).toBe(1);
+    expect(versionIn(old)).toBe(3);
     upgradeFile(old, schema);
     open(fresh, schema).close();
     expect(versionIn(old)).toBe(latestSchemaVersion(schema));
     expect(versionIn(fresh)).toBe(latestSchemaVersion(schema));
     expect(describeTables(old)).toEqual(describeTables(fresh));
+  });
+
+  it("is refused if it is older than any release", () => {
+    inFile(join(dir, name), (database) => database.pragma("user_version = 2"));
+    expect(() => open(join(dir, name), schema)).toThrow("schema version 2, which no release has used");
   });
 
   it("is refused if it is newer, with both versions and advice in the error", () => {
@@ -88,16 +89,20 @@ describe.each([
 });
 
 describe("a migration", () => {
-  const two: Schema = { create: "", steps: [{ forward: (database) => database.exec("CREATE TABLE second(n)") }] };
+  const two: Schema = {
+    create: "",
+    oldest: 3,
+    steps: [{ forward: (database) => database.exec("CREATE TABLE second(n)") }],
+  };
 
   it("that fails midway leaves the old version, which can be opened again", () => {
     const path = join(dir, "state-1.db");
     const broken: Schema = { ...two, steps: [...two.steps, { forward: (database) => database.exec("nonsense") }] };
     expect(() => open(path, broken)).toThrow("nonsense");
-    expect(versionIn(path)).toBe(1);
+    expect(versionIn(path)).toBe(3);
     expect(() => inFile(path, (database) => database.prepare("SELECT * FROM second"))).toThrow("no such table");
     open(path, two).close();
-    expect(versionIn(path)).toBe(2);
+    expect(versionIn(path)).toBe(4);
   });
 
   it("that is interrupted by a power loss at any step leaves the old version", () => {
@@ -121,54 +126,13 @@ describe("a migration", () => {
       { forward: fill },
       { forward: copyAsCrashed },
     ];
-    open(path, { create: "", steps }).close();
+    open(path, { create: "", oldest: 3, steps }).close();
     copyAsCrashed();
-    expect(crashCopies.map(versionIn)).toEqual([1, 1, 1, steps.length + 1]);
+    expect(crashCopies.map(versionIn)).toEqual([3, 3, 3, steps.length + 3]);
   });
 });
 
-/** Returns the number of keys, the sum of their lease IDs, and whether the staging table exists. */
-function keysIn(database: BetterSqlite3.Database): unknown {
-  const tables = "SELECT count(*) FROM sqlite_schema WHERE name = 'young'";
-  return database.prepare(`SELECT count(*), sum(lease), (${tables}) FROM cur`).raw().get();
-}
-
-describe("keys in the staging table", () => {
-  it("are moved to the main table by a downgrade, and are intact after upgrading again", () => {
-    const fixture = new StateFixture();
-    const path = join(fixture.dir, "state-1.db");
-    fixture.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
-    fixture.grant(5n);
-    for (let n = 0; n < 20; n += 1) fixture.put(`k${(n * 7) % 20}`, `${n}`, { lease: n % 2 === 0 ? 5n : 0n });
-    const before = [fixture.list("k", "l"), fixture.reader.leaseKeys(5n), fixture.reader.hashAll()];
-    fixture.state.close();
-    stageKeys(path, "id % 3 = 0");
-    expect(fixture.rows("SELECT count(*) FROM young")).toEqual([[7]]);
-    downgradeFile("3.7", path, stateSchema);
-    expect(versionIn(path)).toBe(3);
-    expect(inFile(path, keysIn)).toEqual([20, 50, 0]);
-    fixture.reopen();
-    expect([fixture.list("k", "l"), fixture.reader.leaseKeys(5n), fixture.reader.hashAll()]).toEqual(before);
-    fixture.close();
-  });
-});
-
-describe("the data of the first litecd version", () => {
-  it("can be opened, with its log and state intact", () => {
-    const log = openLogStore({ dir });
-    const { stateFile, identity, entries, initialMembers } = log.initial;
-    expect([entries.length, initialMembers]).toEqual([10, []]);
-    const state = openState({
-      dir,
-      file: stateFile,
-      clusterId: identity.clusterId,
-      bootstrap: stateBootstrapFromLog(log.initial),
-    });
-    expect([state.reader.revision(), state.reader.compactRevision(), state.reader.leases().length]).toEqual([6, 3, 1]);
-    state.close();
-    log.close();
-  });
-
+describe("the data of the first release", () => {
   it("has a log whose commands replay to the same state", () => {
     const log = openLogStore({ dir });
     const { identity, entries } = log.initial;
@@ -182,8 +146,8 @@ describe("the data of the first litecd version", () => {
   it("is inspected and hashed without being modified", async () => {
     const path = join(dir, "state-1.db");
     const [before, names] = [readFileSync(path), readdirSync(dir)];
-    expect(await snapshotStatus(path)).toMatchObject({ revision: 6, keys: 2 });
-    expect(await hashKvAt(path, 0)).toMatchObject({ compactRevision: 3, hashRevision: 6 });
+    expect(await snapshotStatus(path)).toMatchObject({ revision: 16, keys: 21 });
+    expect(await hashKvAt(path, 0)).toMatchObject({ compactRevision: 3, hashRevision: 16 });
     expect(readFileSync(path).equals(before)).toBe(true);
     expect(readdirSync(dir)).toEqual(names);
   });
@@ -191,11 +155,11 @@ describe("the data of the first litecd version", () => {
   it("is migrated when it is received as a snapshot, and refused if it is damaged or newer", () => {
     const path = join(dir, "state-1.db");
     expect(() => inspectStateFile(path)).toThrow(
-      `has schema version 1 and has not been upgraded to ${latestSchemaVersion(stateSchema)} yet`,
+      `has schema version 3 and has not been upgraded to ${latestSchemaVersion(stateSchema)} yet`,
     );
     const damaged = readFileSync(path);
     damaged.fill(0xff, 4096 * 2, 4096 * 2 + 100);
-    expect(receiveStateFile(path)).toMatchObject({ kind: "intact", facts: { revision: 6 } });
+    expect(receiveStateFile(path)).toMatchObject({ kind: "intact", facts: { revision: 16 } });
     expect(versionIn(path)).toBe(latestSchemaVersion(stateSchema));
     inFile(path, (database) => database.pragma("user_version = 99"));
     expect(receiveStateFile(path)).toMatchObject({

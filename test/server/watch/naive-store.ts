@@ -2,7 +2,7 @@
 
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
-import { countChange } from "../../../src/server/state/kv/operations.js";
+import { countChange } from "../../../src/server/state/kv/writes.js";
 import type { Applied, Change, ChangePage, ChangePosition, RevisionChanges } from "../../../src/server/state/types.js";
 import type { WatchSource } from "../../../src/server/watch/catch-up.js";
 

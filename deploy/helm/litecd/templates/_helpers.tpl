@@ -1,27 +1,14 @@
 {{/*
-"helm upgrade --reuse-values" replaces values.yaml with the defaults of the installed chart. Values that version 1.1 lacked may therefore be
-missing, and this template supplies their defaults. It adds them to .Values, and returns "true" if the chart is enabled.
+Returns "true" if the chart is enabled. "helm upgrade --reuse-values" replaces values.yaml with the defaults of the installed chart. If a
+missing "enabled" counted as false, the chart would render nothing, and Helm would delete the StatefulSet.
 */}}
-{{- define "litecd.prepare" -}}
-{{- $defaults := dict
-  "enabled" true
-  "global" dict
-  "commonLabels" dict
-  "podLabels" dict
-  "users" dict
-  "backup" dict
-  "restore" dict
-  "service" dict
-  "networkPolicy" dict
-  "auth" dict
-  "agent" dict
-  "podDisruptionBudget" true
-}}
-{{- range $key, $value := $defaults }}
-{{- if kindIs "invalid" (index $.Values $key) }}
-{{- $_ := set $.Values $key $value }}
+{{- define "litecd.enabled" -}}
+{{- range list "enabled" "commonLabels" "podLabels" "users" "backup" "restore" "service" "networkPolicy" "auth" "agent" "podDisruptionBudget" }}
+{{- if kindIs "invalid" (index $.Values .) }}
+{{- fail (printf "the value %q is missing: do not set it to null, and use --reset-then-reuse-values instead of --reuse-values" .) }}
 {{- end }}
 {{- end }}
+{{- $_ := set .Values "global" (.Values.global | default dict) }}
 {{- if .Values.enabled }}true{{ end }}
 {{- end }}
 

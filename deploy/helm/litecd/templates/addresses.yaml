@@ -1,4 +1,4 @@
-{{- if include "litecd.prepare" . -}}
+{{- if include "litecd.enabled" . -}}
 # The arguments of "litecd join", and the agent's settings. They are outside the pod template, so that a change restarts no pod.
 apiVersion: v1
 kind: ConfigMap

@@ -1,4 +1,4 @@
-{{- if and (include "litecd.prepare" .) (include "litecd.hasAgent" .) }}
+{{- if and (include "litecd.enabled" .) (include "litecd.hasAgent" .) }}
 {{- $agent := include "litecd.agentSettings" . | fromJson }}
 {{- $metadata := include "litecd.metadata" (list . $agent.serviceAccount) }}
 {{- $secrets := list $agent.tokenSecret $agent.rootSecret }}

@@ -1,4 +1,4 @@
-{{- if and (include "litecd.prepare" .) .Values.podDisruptionBudget -}}
+{{- if and (include "litecd.enabled" .) .Values.podDisruptionBudget -}}
 # Allows only one member to be evicted at a time, which preserves the quorum of three or more members.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -1,4 +1,4 @@
-{{- if include "litecd.prepare" . }}
+{{- if include "litecd.enabled" . }}
 {{- $labels := merge (include "litecd.labels" . | fromYaml) (.Values.monitoring.labels | default dict) }}
 {{- if .Values.monitoring.serviceMonitor }}
 ---

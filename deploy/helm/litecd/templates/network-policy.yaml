@@ -1,4 +1,4 @@
-{{- if and (include "litecd.prepare" .) .Values.networkPolicy.enabled -}}
+{{- if and (include "litecd.enabled" .) .Values.networkPolicy.enabled -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "litecd.metadata" (list . (printf "%s-members" .Release.Name)) }}

@@ -1,4 +1,4 @@
-{{- if include "litecd.prepare" . -}}
+{{- if include "litecd.enabled" . -}}
 apiVersion: v1
 kind: Service
 {{ include "litecd.metadata" (list . (include "litecd.service" .)) }}

@@ -1,4 +1,4 @@
-{{- if include "litecd.prepare" . }}
+{{- if include "litecd.enabled" . }}
 {{- include "litecd.validate" . }}
 {{- $template := include "litecd.podTemplate" . }}
 {{- $checksum := $template | fromYaml | toJson | sha256sum }}

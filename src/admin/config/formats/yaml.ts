@@ -1,6 +1,5 @@
 /**
- * Reads and writes YAML. The reader works on the parser's events, because they keep the spelling and position of each scalar. js-yaml parses
- * large files about six times as fast as the yaml package.
+ * Reads and writes YAML. The reader works on the parser's events, because they keep the spelling and position of each scalar.
  */
 import * as yaml from "js-yaml";
 import { keyBytes, keyText } from "../../../base/keys/keys.js";

@@ -42,7 +42,7 @@ export default class BackupStatus extends BaseCommand<typeof BackupStatus> {
     if (state === undefined) {
       throw new Failure(
         ExitCode.Error,
-        "this server has no continuous backup: it is etcd or an earlier release of litecd. " +
+        "this server has no continuous backup: it is etcd. " +
           "To back it up with periodic snapshots, see 'litectl help snapshot agent'",
       );
     }

@@ -15,9 +15,9 @@ export default class CertList extends BaseCommand<typeof CertList> {
   static override isDestructive = false;
 
   protected async execute(): Promise<void> {
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    const trust = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
+    const trust = await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
     const certificates = trust.certificates.map(
       ({ serial, user, revoked, previousCa, expiresSeconds, description }) => {
         const status = revoked ? "revoked" : previousCa ? "previous-ca" : "valid";

@@ -24,7 +24,7 @@ export default class CertRevoke extends BaseCommand<typeof CertRevoke> {
     const argument = singleArgument(args, "'cert revoke' takes one argument: a serial number or a file");
     const { certificateFacts } = await import("../../../admin/credentials/certificate-facts.js");
     const { clientCertificateIn, isUnrecorded } = await import("../../../admin/credentials/client-certificates.js");
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     const isFile = argument === "-" || existsSync(fileName(argument));
     const certificate = isFile ? clientCertificateIn(await readFileOrStdin(argument)) : undefined;
     const serial = certificate === undefined ? parseSerial(argument) : certificateFacts(certificate).serial;
@@ -33,7 +33,7 @@ export default class CertRevoke extends BaseCommand<typeof CertRevoke> {
     const force =
       flags.force ||
       (certificate !== undefined && (await isUnrecorded(certificate, { raw, caller }, session.deadline())));
-    await trustCall(trustService(raw).certificateRevoke({ serial, force }, session.deadline()));
+    await trustCall(raw.trust.certificateRevoke({ serial, force }, session.deadline()));
     await session.print({
       kind: "report",
       text: `Certificate ${serial} revoked\n`,

@@ -2,7 +2,7 @@
 import * as Flags from "@oclif/core/flags";
 import { shellQuote } from "../../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments, ExitCode, Failure } from "../../failure.js";
+import { badArguments } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { requireConfirmation } from "../../terminal/prompts.js";
 import { writeError } from "../../terminal/streams.js";
@@ -31,17 +31,10 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
   protected async execute({ flags: { finish, force, yes } }: Call<typeof CertRotateCa>): Promise<void> {
     if (force && !finish) throw badArguments("--force needs --finish");
     const { isEtcdError } = await import("../../../client/index.js");
-    const { findCheckingMember, trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     // An unreachable or unsuitable cluster fails here, before the prompt and the long timeout.
-    await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
-    const urls = session.endpoints.map((endpoint) => session.web(endpoint).url);
-    const checker = finish && !force ? await findCheckingMember(session.raw, urls, session.deadline()) : undefined;
-    if (finish && !force && checker === undefined)
-      throw new Failure(
-        ExitCode.Error,
-        "the members that respond run an earlier release, and cannot check for connected clients: upgrade one, or pass --force",
-      );
+    await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
     const description = finish
       ? "Stop accepting the client certificates of the previous CA"
       : "Replace the CAs and revoke all join tokens";
@@ -50,9 +43,8 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     // Read before the rotation, so that an error cannot hide its result.
     const holder = await ownHolder(session);
     const deadline = session.isDeadlineGiven ? session.deadline() : { timeoutMs: defaultTimeoutMs };
-    const options = checker === undefined ? deadline : session.at(checker, deadline);
     try {
-      await trustCall(trustService(session.raw).rotateCa({ finish, force }, options));
+      await trustCall(session.raw.trust.rotateCa({ finish, force }, deadline));
     } catch (error) {
       if (isEtcdError(error) && error.outcome === "unknown")
         await writeError("The rotation may be incomplete. It is safe to run this command again.");

@@ -27,10 +27,10 @@ export default class TokenCreate extends BaseCommand<typeof TokenCreate> {
     const request = { ttlSeconds: flags.ttl === 0n ? 0n : ttlSeconds(flags.ttl), description: flags.description };
     const file = flags.file === "" || isStandardOutput(flags.file) ? undefined : flags.file;
     const { checkDestinations, writeFiles } = await import("../../../admin/credentials/output-files.js");
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     if (file !== undefined) checkDestinations([file], flags);
     await using session = await this.connect("report");
-    const { token, info } = await trustCall(trustService(session.raw).tokenCreate(request, session.deadline()));
+    const { token, info } = await trustCall(session.raw.trust.tokenCreate(request, session.deadline()));
     const { id = "", expiresSeconds = 0n } = info ?? {};
     const expires = expiresSeconds === 0n ? null : timestamp(expiresSeconds);
     if (file === undefined)

@@ -11,9 +11,9 @@ export default class TokenList extends BaseCommand<typeof TokenList> {
   static override isDestructive = false;
 
   protected async execute(): Promise<void> {
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    const status = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
+    const status = await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
     const tokens = status.tokens.map(({ id, createdSeconds, expiresSeconds, description }) => {
       const expires = expiresSeconds === 0n ? null : timestamp(expiresSeconds);
       return { id, created: timestamp(createdSeconds), expires, description };

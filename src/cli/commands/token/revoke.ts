@@ -18,9 +18,9 @@ export default class TokenRevoke extends BaseCommand<typeof TokenRevoke> {
   protected async execute({ args }: Call<typeof TokenRevoke>): Promise<void> {
     const argument = singleArgument(args, "'token revoke' takes one argument: the token ID");
     const id = tokenId(argument === "-" ? decodeText(await standardInput.rest()) : argument);
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    await trustCall(trustService(session.raw).tokenRevoke({ id }, session.deadline()));
+    await trustCall(session.raw.trust.tokenRevoke({ id }, session.deadline()));
     await session.print({ kind: "report", text: `Token ${id} revoked\n`, data: { id, outcome: "revoked" } });
   }
 }

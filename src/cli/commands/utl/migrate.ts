@@ -14,8 +14,7 @@ export default class UtlMigrate extends UtlCommand<typeof UtlMigrate> {
   static override description =
     "Converts the files to the format of an older litecd, as a member does when it stops during a downgrade. Exits with\n" +
     "code 4 if no litecd release used the target version, or if the cluster was not prepared for the downgrade. To upgrade\n" +
-    "older files, just start the member.\n\n" +
-    "With --target-version 3.7, converts the files of a member that was killed, which earlier releases cannot open.";
+    "older files, just start the member.";
   static override flags = {
     "data-dir": Flags.string({ summary: "data directory of a stopped member (required)", required: true }),
     force: Flags.boolean({
@@ -26,10 +25,7 @@ export default class UtlMigrate extends UtlCommand<typeof UtlMigrate> {
 
   protected async execute({ flags: values }: Call<typeof UtlMigrate>): Promise<void> {
     const target = targetVersion(values["target-version"]);
-    const dataDir = values["data-dir"];
-    const wasKilled = await withOfflineTools((tools) => tools.wasKilled(dataDir));
-    const version = await withOfflineTools((tools) => tools.migrateDirectory(dataDir, target));
-    const detail = wasKilled ? { detail: "converted the files of a member that did not shut down" } : {};
-    await writeLog("info", "storage version up-to-date", { "storage-version": version, ...detail });
+    const version = await withOfflineTools((tools) => tools.migrateDirectory(values["data-dir"], target));
+    await writeLog("info", "storage version up-to-date", { "storage-version": version });
   }
 }

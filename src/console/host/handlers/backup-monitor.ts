@@ -13,13 +13,10 @@ import { isEtcdError } from "../../../client/index.js";
 import type { BackupView } from "../../cluster-messages.js";
 import { describeError } from "../request-context.js";
 
-const listingIntervalMs = 30_000;
 const off = withNote("not configured", "Start litecd with --backup-url. For etcd, use litectl snapshot agent.");
 
 export class BackupMonitor {
   private readonly cluster: ConnectedCluster;
-  private listed = withNote("unknown", "The leader is listing the backup.");
-  private nextListingMs = 0;
 
   constructor(cluster: ConnectedCluster) {
     this.cluster = cluster;
@@ -32,14 +29,7 @@ export class BackupMonitor {
     const isOff = responding.length > 0 && responding.every(({ backup }) => backup === "off");
     if (isOff && responding.length === members.length) return off;
     try {
-      const state = await fetchBackupState(this.cluster.client.raw, false, { timeoutMs });
-      const view = toView(state);
-      // An earlier release finds some faults only when it is asked to list the store.
-      const isPartial =
-        view === off ? members.some(({ backup }) => backup === "on") : view.state === "healthy" && !state?.settings;
-      if (!isPartial) return view;
-      void this.list();
-      return this.listed.state === "healthy" ? view : this.listed;
+      return toView(await fetchBackupState(this.cluster.client.raw, false, { timeoutMs }));
     } catch (error) {
       if (isOff) return off;
       const verdicts = [leader, ...members].map((member) => member?.backup);
@@ -47,16 +37,6 @@ export class BackupMonitor {
       const isDenied = isEtcdError(error, "PermissionDenied");
       return withNote(state, isDenied ? "The details need the root role." : describeError(error));
     }
-  }
-
-  private async list(): Promise<void> {
-    if (performance.now() < this.nextListingMs) return;
-    this.nextListingMs = Infinity;
-    this.listed = await fetchBackupState(this.cluster.client.raw, true, { timeoutMs: listingIntervalMs }).then(
-      toView,
-      (error: unknown) => withNote("unknown", describeError(error)),
-    );
-    this.nextListingMs = performance.now() + listingIntervalMs;
   }
 }
 

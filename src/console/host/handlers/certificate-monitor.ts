@@ -1,7 +1,6 @@
 /** Gives the console the client certificates in use. Their holders are known only to root, in a cluster created with `litecd init`. */
 import type { TrustStatusResponse } from "../../../../proto/gen/litecd/trust.js";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { trustService } from "../../../admin/credentials/trust-calls.js";
 import { listCertificatesInUse } from "../../../admin/health/client-certificates.js";
 import { knownValue } from "../../../admin/health/types.js";
 import type { MemberLoad } from "../../../admin/members/load-sampler.js";
@@ -35,7 +34,7 @@ export class CertificateMonitor {
 
   private async list(now: typeof this.listed): Promise<void> {
     this.listed = now;
-    const status = await tryFetch(trustService(this.cluster.client.raw).trustStatus({}, this.cluster.deadline()));
+    const status = await tryFetch(this.cluster.client.raw.trust.trustStatus({}, this.cluster.deadline()));
     if (this.listed === now) this.trust = knownValue(status);
   }
 }

@@ -7,7 +7,7 @@ import { readFile } from "node:fs/promises";
 import type * as Jose from "jose";
 import { status, WireError } from "../../../../proto/status.js";
 import { errorMessage } from "../../../base/error-values.js";
-import { decodeText } from "../../../base/text/text-encoding.js";
+import { decodePem } from "../../../base/text/text-encoding.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Identity, TokenProvider } from "./tokens.js";
 
@@ -165,8 +165,8 @@ async function readKeys({ method, publicKeyFile, privateKeyFile }: JwtTokensOpti
     return { sign: secret, verify: secret };
   }
   const sign =
-    privatePem === undefined ? undefined : parseKey("priv-key", () => createPrivateKey(decodeText(privatePem)));
-  const source = publicPem === undefined ? sign : decodeText(publicPem);
+    privatePem === undefined ? undefined : parseKey("priv-key", () => createPrivateKey(decodePem(privatePem)));
+  const source = publicPem === undefined ? sign : decodePem(publicPem);
   if (source === undefined) throw new JwtKeyError(`auth-token: sign-method=${method} needs pub-key or priv-key`);
   const verify = parseKey("pub-key", () => createPublicKey(source));
   assertKeyMatchesMethod(method, sign ?? verify);

@@ -46,13 +46,12 @@ export function limitsOnDisk(configuredBytes: number, { disk, allocatedBytes }: 
 export function clusterLimits(memberId: bigint, configuredBytes: number, sample: SpaceSample): SpaceLimits {
   const { voters, peers } = sample;
   const voting: SpaceLimits[] = [];
-  // A member without auto-maintenance raises the alarm at its own quota, so history must stay below that. An earlier release does not
-  // report its quota, and is assumed to have the same flag as this member.
+  // A member without auto-maintenance raises the alarm at its own quota, so history must stay below that.
   let budgetBytesMax = Infinity;
   for (const { id, known } of peers) {
     if (known === undefined) continue;
-    const limits = known === "unsupported" ? fixedLimits(configuredBytes) : decodeLimits(known);
-    if (known === "unsupported" || !known.autoMaintenance) budgetBytesMax = Math.min(budgetBytesMax, limits.quotaBytes);
+    const limits = decodeLimits(known);
+    if (!known.autoMaintenance) budgetBytesMax = Math.min(budgetBytesMax, limits.quotaBytes);
     else if (voters.includes(id)) voting.push(limits);
   }
   if (voters.includes(memberId) || voting.length === 0) voting.push(limitsOnDisk(configuredBytes, sample));

@@ -35,7 +35,7 @@ export interface DefragmentationRule {
 }
 
 /** A peer's response to one request for its space report. */
-export type PeerReport = SpaceAnswer | "unsupported" | "unreachable";
+export type PeerReport = SpaceAnswer | "unreachable";
 
 export interface PeerSample {
   readonly id: bigint;

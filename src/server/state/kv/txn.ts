@@ -24,6 +24,10 @@ import type { StateSource } from "../file/state-tables.js";
 import type { RangeResult } from "../types.js";
 import { liveKeys, livePairs } from "./key-pages.js";
 import { noBytes } from "./key-value-codec.js";
+import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
+import type { Interval, KeyOnly } from "./range-scan.js";
+import type { ResponseBudget } from "./response-budget.js";
+import { revisionOf } from "./revision-table.js";
 import {
   assertChangesFit,
   assertExists,
@@ -33,11 +37,7 @@ import {
   type Operations,
   put,
   reusesExisting,
-} from "./operations.js";
-import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
-import type { Interval, KeyOnly } from "./range-scan.js";
-import type { ResponseBudget } from "./response-budget.js";
-import { revisionOf } from "./revision-table.js";
+} from "./writes.js";
 
 /** The branches that a transaction and its nested transactions take. All branches are chosen before any operation runs. */
 interface ExecutionPath {

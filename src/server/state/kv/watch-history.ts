@@ -3,9 +3,9 @@ import { status, WireError } from "../../../../proto/status.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "../types.js";
 import { decodePair } from "./key-value-codec.js";
-import { type PreviousReader, StoredChange } from "./operations.js";
 import type { ReadableRevisions } from "./range.js";
 import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
+import { type PreviousReader, StoredChange } from "./writes.js";
 
 /**
  * Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. For `readsUnswept`, see

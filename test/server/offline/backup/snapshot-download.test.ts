@@ -1,15 +1,13 @@
 /** Restores from snapshots that were stored intact, but whose state file is older, newer or inconsistent. */
 import Sqlite from "better-sqlite3";
 import { describe, expect, it } from "vitest";
-import { downgradeFile } from "../../../../src/server/sqlite/migrate-file.js";
-import { stateSchema } from "../../../../src/server/state/schema.js";
 import { BackupFixture } from "./backup-fixture.js";
 
 function execute(path: string, sql: string): void {
   new Sqlite(path).exec(sql).close();
 }
 
-const downgrade = (path: string) => downgradeFile("3.7", path, stateSchema);
+const downgrade = (path: string) => execute(path, "DROP TABLE young; DROP TABLE moment; PRAGMA user_version = 3");
 const dropHistory = (path: string) => execute(path, "DELETE FROM rev");
 
 async function restoreAfter(...edits: ((path: string) => void)[]) {

@@ -3,7 +3,6 @@ import { isIPv6 } from "node:net";
 import { Code } from "../../../../proto/status.js";
 import { checkCertificateFiles } from "../../../admin/connection/certificate-files.js";
 import { certificateFacts, certificatesIn, readInputFile } from "../../../admin/credentials/certificate-facts.js";
-import { trustService } from "../../../admin/credentials/trust-calls.js";
 import { deadlineCause, errorText, withFlagNames } from "../../../admin/error-text.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
 import { goQuote } from "../../../base/go/go-formats.js";
@@ -69,7 +68,7 @@ export async function planAccess(move: Move, plan: AccessPlan, signal: AbortSign
 
 async function adoptedUsers(cluster: MovingCluster): Promise<readonly string[]> {
   try {
-    return (await trustService(cluster.raw).trustStatus({}, cluster.call())).adoptedUsers;
+    return (await cluster.raw.trust.trustStatus({}, cluster.call())).adoptedUsers;
   } catch (error) {
     // A cluster whose authentication is disabled shows its CAs only to root's certificate, but it has no roles to lose.
     if (isEtcdError(error, "PermissionDenied")) return [];
