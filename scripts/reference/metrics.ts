@@ -24,7 +24,7 @@ const sections: readonly (readonly [prefix: string, title: string])[] = [
 const introduction = `A member serves these metrics at \`/metrics\`. Those that etcd also has keep etcd's names, types, labels and buckets. A metric with
 labels appears once it has a value. The member also serves the standard \`process_*\` and \`nodejs_*\` metrics.
 
-See [monitoring](../guides/monitoring.md) for scraping and alerts, [proxies](proxies.md#metrics-and-logs) for the metrics of the gRPC proxy, and
+See [monitoring](../guides/monitoring.md) for scraping and alerts, [proxies](../guides/proxies.md#monitor-the-proxy) for the metrics of the gRPC proxy, and
 [differences from etcd](differences-from-etcd.md#metrics) for the metrics that litecd does not have.`;
 
 export function metricsPage(): string {
