@@ -134,7 +134,7 @@ export const endpointDefault = "127.0.0.1:2379";
 const timeoutMsDefault = 8_000;
 const connectTimeoutMsDefault = 3_000;
 /** Servers close connections that ping more often than every 5 s. */
-const keepAliveDefault = { timeMs: 10_000, timeoutMs: 5_000 };
+export const keepAliveDefault: { timeMs: number; timeoutMs: number } = { timeMs: 10_000, timeoutMs: 5_000 };
 /** The call's deadline normally ends the retries. `maxAttempts` is reached only if a server keeps rejecting requests immediately. */
 const retryDefault: RetryPolicy = { maxAttempts: 1_000, baseMs: 25, maxMs: 1_000 };
 const requestBytesMaxDefault = 2 * 1024 * 1024;

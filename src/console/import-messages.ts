@@ -1,5 +1,8 @@
 /** The messages of the console's import. See messages.ts for how keys are encoded. */
 
+/** Maximum size of the files that fit in one API request. */
+export const fileBytesMax = 12_000_000;
+
 export interface ImportFile {
   /** With the format "dir", the path within the folder. */
   readonly name: string;

@@ -74,8 +74,8 @@ export class OutputSchedule {
  * A peer may send at most `controlFramesMax` control or empty frames within `controlFramePeriodMs`. The count restarts whenever headers or
  * message data are sent or received. Normal clients send only a few control frames, plus an occasional ping.
  */
-const controlFramesMax = 1_000;
-const controlFramePeriodMs = 10_000;
+export const controlFramesMax = 1_000;
+export const controlFramePeriodMs = 10_000;
 
 /** Rate-limits frames that carry no message data. Such frames are cheap to send but cost CPU to process (RFC 9113 10.5). */
 export class ControlFrameLimiter {

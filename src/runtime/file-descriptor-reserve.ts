@@ -19,7 +19,7 @@ export interface FileReserveOptions {
 }
 
 /** Size of the reserve: 150 descriptors as in etcd, but at most a third of the limit, so that some clients can always connect. */
-const reservedMax = 150;
+export const reservedMax = 150;
 const reservedShare = 1 / 3;
 /**
  * Fraction of the reserve that short-lived connections may use. They are counted directly, because the member's own descriptor use varies

@@ -7,9 +7,9 @@ import { onFatalSignal } from "../../base/signals.js";
 import { OperationError } from "../operation-error.js";
 
 /** Timeout for the password command. It is long enough for the user to unlock a password manager. */
-const timeLimitMs = 60_000;
+export const timeLimitMs = 60_000;
 /** Maximum output size. Longer output cannot be a password. */
-const sizeBytesMax = 4096;
+export const sizeBytesMax = 4096;
 
 /**
  * Returns the first line of the command's output. The command may use the terminal and stderr. Throws OperationError if the command

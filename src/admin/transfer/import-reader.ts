@@ -19,7 +19,7 @@ import { type Item, ItemReader, isDocument } from "./json-documents.js";
 import { checkFields } from "./unknown-fields.js";
 
 /** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB in an export. */
-const lineBytesMaxDefault = 64 * 1024 * 1024;
+export const lineBytesMaxDefault: number = 64 * 1024 * 1024;
 const lineFeed = 0x0a;
 
 export interface ReadOptions {

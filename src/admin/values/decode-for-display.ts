@@ -84,7 +84,7 @@ export function isGzip(value: Uint8Array): boolean {
 }
 
 /** Maximum decompressed size. Without a limit, a 1.5 MiB value (etcd's default maximum) could expand to over 1 GiB. */
-const decompressedBytesMax = 64 * 1024 * 1024;
+export const decompressedBytesMax: number = 64 * 1024 * 1024;
 
 /** Decompresses a gzip value. If it is damaged or its content exceeds `bytesMax`, returns the reason instead. */
 export function gunzip(value: Uint8Array, bytesMax: number): Uint8Array | string {

@@ -53,7 +53,7 @@ export default class Find extends BaseCommand<typeof Find> {
   }
 }
 
-const matchMsMax = 5_000;
+export const matchMsMax = 5_000;
 
 async function parsePlan(args: readonly string[], values: FlagValues<typeof Find.flags>): Promise<FindPlan> {
   const [pattern, prefix = ""] = args;

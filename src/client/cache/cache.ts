@@ -299,7 +299,7 @@ class RangeCache<V> implements Cache<V> {
 }
 
 /** Default limit of a subscriber's queue, in events. */
-const highWaterMarkDefault = 65_536;
+export const highWaterMarkDefault = 65_536;
 
 /** One subscriber to the cache's changes, with its own queue. */
 class Subscription<V> {

@@ -18,7 +18,7 @@ import {
 } from "../index.js";
 import type { CacheBatch, CacheOptions } from "./types.js";
 
-const keysMaxDefault = 1_000_000;
+export const keysMaxDefault = 1_000_000;
 /** gRPC status code. */
 const resourceExhausted = 8;
 const allKeys: Interval = { start: "", end: undefined };

@@ -30,7 +30,7 @@ import {
 } from "../index.js";
 import { keyIdentity, keyToString, type Patience, WaitScope } from "./wait-scope.js";
 
-const attemptsMaxDefault = 100;
+export const attemptsMaxDefault = 100;
 const stmOptionsChecker = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]);
 const putOptionsChecker = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
   ttl: "grant a lease with keepAlive: false and pass it as { lease }",

@@ -19,7 +19,7 @@ import { readRange } from "./read.js";
 import type { UpdateOptions } from "./read-write-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 
-const attemptsMaxDefault = 100;
+export const attemptsMaxDefault = 100;
 
 /** The client's state that updates need. */
 export interface UpdateState {

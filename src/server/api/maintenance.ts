@@ -153,7 +153,7 @@ const blobBytes = 32_768;
 const chunkBytes = 8 * blobBytes;
 
 /** Maximum number of concurrent snapshot downloads, including downloads that are waiting to start. */
-const transfersMax = 16;
+export const transfersMax = 16;
 
 /** Streams a snapshot in blobs, followed by its SHA-256. `transfers` holds the downloads in flight across all calls. */
 async function* snapshot(

@@ -11,7 +11,7 @@ import type { TimestampResult } from "../state/time/timestamp-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, headerNow, type TimesHandlers } from "./types.js";
 
-const revisionsMax = 1000;
+export const revisionsMax = 1000;
 /** Number of revisions to look up before yielding to the event loop. */
 const revisionsPerSlice = 100;
 

@@ -231,7 +231,7 @@ function autoCompaction(values: FlagValues): AutoCompaction {
   }
 }
 
-const electionTimeoutMsMax = 50_000;
+export const electionTimeoutMsMax = 50_000;
 
 function checkTiming(values: FlagValues): void {
   const heartbeatMs = values["heartbeat-interval"];
@@ -291,7 +291,7 @@ function checkCombinations(values: FlagValues): void {
 const methodFamilies = ["RS", "PS", "ES", "HS"];
 const signMethods = [...methodFamilies.flatMap((family) => [`${family}256`, `${family}384`, `${family}512`]), "EdDSA"];
 const jwtOptions = ["sign-method", "pub-key", "priv-key", "ttl"];
-const jwtTtlMsDefault = 5 * 60_000;
+export const jwtTtlMsDefault: number = 5 * 60_000;
 
 /** Parses `--auth-token`: `simple`, or `jwt,sign-method=RS256,pub-key=…,priv-key=…,ttl=10m`. Throws ConfigError. */
 export function parseAuthToken(text: string): AuthTokenConfig {

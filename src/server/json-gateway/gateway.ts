@@ -39,7 +39,7 @@ interface Target {
   readonly method: JsonMethod;
 }
 
-const requestMsMaxDefault = 300_000;
+export const requestMsMaxDefault = 300_000;
 const notFound: WireStatus = { code: Code.NOT_FOUND, message: "Not Found" };
 
 export class Gateway {

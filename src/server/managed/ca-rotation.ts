@@ -29,7 +29,7 @@ export interface RotationOptions {
 }
 
 /** Maximum wait for all members in each step. */
-const stepMsMax = 8000;
+export const stepMsMax = 8000;
 const pollMs = 100;
 
 export function precondition(message: string): WireError {

@@ -2,7 +2,7 @@
 import type { Clock } from "../../runtime/clock.js";
 
 const windowMs = 60_000;
-const guessesMax = 5;
+export const guessesMax = 5;
 /** Further addresses share one counter, which bounds the memory and the total rate. */
 const addressesMax = 1024;
 

@@ -40,8 +40,8 @@ export interface JoinEndpointOptions {
 }
 
 /** Leaves most of the peer port's connections to the members. */
-const connectionsMax = 64;
-const requestTimeoutMs = 3000;
+export const connectionsMax = 64;
+export const requestTimeoutMs = 3000;
 const probeTimeoutMs = 2000;
 const decisionTimeoutMs = 7000;
 

@@ -52,7 +52,7 @@ export type JoinResponse =
 /** The message with which the leader probes a newcomer. */
 export const probeMessage = "litecd-probe";
 
-const messageBytesMax = 64 * 1024;
+export const messageBytesMax: number = 64 * 1024;
 
 /** The connection failed, or the other side does not follow the protocol. */
 export class ExchangeFailed extends Error {

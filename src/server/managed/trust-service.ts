@@ -238,7 +238,7 @@ function wireCertificate(record: CertificateRecord, currentCaId: string): trust.
   };
 }
 
-const descriptionLengthMax = 200;
+export const descriptionLengthMax = 200;
 const ttlSecondsMax = 100n * 365n * 24n * 3600n;
 
 function validDetails({ description, ttlSeconds }: { readonly description: string; readonly ttlSeconds: bigint }) {
@@ -266,8 +266,8 @@ function validPublicKey(der: Uint8Array): Uint8Array {
  * Every change writes the whole document to the Raft log, so its size is limited. Tokens and the certificates of each CA are counted
  * separately, because a CA rotation needs new tokens, and a new certificate for every old one.
  */
-const tokenBytesMax = 128 * 1024;
-const certificateBytesMax = 768 * 1024;
+export const tokenBytesMax: number = 128 * 1024;
+export const certificateBytesMax: number = 768 * 1024;
 /** Additional space for root's certificates and for revocations, which an administrator needs when other certificates are refused. */
 const reservedBytes = 64 * 1024;
 

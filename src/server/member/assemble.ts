@@ -24,7 +24,7 @@ const mebibyte = 1024 * 1024;
 const watchTickMsMin = 10;
 
 /** The Raft limits used in production. */
-const raftLimits: RaftLimits = {
+export const raftLimits: RaftLimits = {
   messageBytesMax: mebibyte / 2,
   inflightMessagesMax: 256,
   // `inflightBytesMax` plus one more append message must fit in a peer connection's send queue for bulk data (peer/link.ts). Otherwise the

@@ -312,7 +312,7 @@ function durableOptions(
 const mebibyte = 1024 * 1024;
 
 /** Lower bound for the size limit of a peer frame. The limit is raised if the largest request plus overhead would not fit. */
-const frameBytesMin = 64 * mebibyte;
+export const frameBytesMin: number = 64 * mebibyte;
 const frameOverheadBytes = mebibyte;
 
 function listenForPeers(
@@ -457,7 +457,7 @@ function memberDependencies(
 }
 
 /** The request timeout is this value plus two election timeouts. */
-const requestTimeoutBaseMs = 5000;
+export const requestTimeoutBaseMs = 5000;
 
 const logBytesUsual = 64 * mebibyte;
 /** With auto-maintenance, the Raft log's share of a small disk. The usual size would leave too little for the quota. */

@@ -317,7 +317,7 @@ function sameUrls(address: PeerAddress, link: Link): boolean {
  * Maximum connections per peer port. The limit is enough for any cluster, and keeps peers from using up the file descriptors that clients
  * need.
  */
-const connectionsMax = 256;
+export const connectionsMax = 256;
 
 /** The listening sockets for peers. The code that opened them must close them. */
 export interface PeerPorts {

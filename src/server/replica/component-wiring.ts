@@ -54,7 +54,7 @@ interface ReplicaHooks {
 }
 
 /** Maximum total size of the commands that are buffered while there is no leader or the flow control window is full. */
-const heldBytesMax = 128 * 1024 * 1024;
+export const heldBytesMax: number = 128 * 1024 * 1024;
 /**
  * The flow control window: maximum bytes of large commands that are proposed but not yet applied. The window is half the size of the bulk
  * send queue in peer/link.ts. It is also small enough that several members can fill their windows without exceeding the leader's limits.

@@ -87,7 +87,7 @@ const largeBytes = 4 * 1024;
 /** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
 /** The longest time that a large command waits in a queue that advances. */
-const queuedMsMax = 30_000;
+export const queuedMsMax = 30_000;
 
 export class Proposals {
   private readonly options: ProposalsOptions;

@@ -348,7 +348,7 @@ function failedResult(revision: number, { code, message }: WireStatus): Performe
 }
 
 /** Maximum lease TTL, as in etcd: about 285 years. */
-const ttlSecondsMax = 9_000_000_000n;
+export const ttlSecondsMax = 9_000_000_000n;
 
 /** Creates a lease. Throws WireError LeaseTTLTooLarge, LeaseExist, or LeaseNotFound for ID 0, which is reserved for "no lease". */
 export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: LeaseGrant): Lease {

@@ -51,12 +51,12 @@ const connectionWindowBytes = 4 << 20;
  * Maximum size of a request's headers after decompression. Limiting the compressed size would not be enough, because headers can expand a
  * thousandfold.
  */
-const headerListBytesMax = 64 * 1024;
+export const headerListBytesMax: number = 64 * 1024;
 /**
  * Hard limit on concurrent streams per connection, even if `--max-concurrent-streams` is higher. This many streams use about 60 MB, and no
  * real client needs more.
  */
-const streamsMax = 10_000;
+export const streamsMax = 10_000;
 /** A client limits how many pings it accepts, so an acknowledgement counts as proof of life for this long. */
 const probeIntervalMs = 100;
 

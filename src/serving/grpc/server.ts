@@ -104,7 +104,7 @@ export interface RpcServer {
 }
 
 /** Number of bytes by which a message may exceed `--max-request-bytes` before the gRPC layer rejects it. */
-const messageOverheadBytes = 512 * 1024;
+export const messageOverheadBytes: number = 512 * 1024;
 
 export function createRpcServer(options: RpcServerOptions): RpcServer {
   return new Http2RpcServer(options);

@@ -9,7 +9,7 @@ import type { ServerConnection } from "../../http2/server.js";
 import type { Clock } from "../../runtime/clock.js";
 
 /** A client that reads none of its pending data for this long is disconnected, even if the connection is already closing. */
-const stalledMsMax = 30_000;
+export const stalledMsMax = 30_000;
 const checkIntervalMs = 15_000;
 
 export class StallDetector {

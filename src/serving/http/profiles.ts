@@ -13,7 +13,7 @@ export interface ProfileRequest {
 }
 
 const secondsDefault = 30;
-const secondsMax = 300;
+export const secondsMax = 300;
 /** Bytes between allocation samples (Node's default). */
 const heapSampleBytes = 32_768;
 

@@ -40,7 +40,7 @@ export interface Upgrades {
 }
 
 /** Maximum pipelined requests per connection. A connection that exceeds this limit is closed. */
-const pipelinedMax = 100;
+export const pipelinedMax = 100;
 const headerMsMaxDefault = 300_000;
 
 export function createHttpServer(handler: RequestListener, options: HttpServerOptions = {}): HttpServer {

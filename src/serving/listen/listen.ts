@@ -48,8 +48,8 @@ export interface Listeners {
   close(drainMs: number): Promise<void>;
 }
 
-const firstBytesTimeoutMsDefault = 300_000;
-const handshakeTimeoutMsDefault = 10_000;
+export const firstBytesTimeoutMsDefault = 300_000;
+export const handshakeTimeoutMsDefault = 10_000;
 
 /**
  * Opens all ports. If any port fails to open, closes the others and rejects with a ListenError or a system error. The caller must close the

@@ -50,8 +50,8 @@ export interface SessionOptions extends CallOptions {
 }
 
 /** Default limit on the number of buffered events. */
-const highWaterMarkDefault = 4_096;
-const bufferBytesMax = 4 * 1024 * 1024;
+export const highWaterMarkDefault = 4_096;
+export const bufferBytesMax: number = 4 * 1024 * 1024;
 
 export class WatchSession implements Watcher {
   /** Buffers the server's messages until the application reads them. A revision is never split across messages. */

@@ -1,7 +1,7 @@
 /** The import dialog, which shows the plan for an export or for configuration files, and then writes their keys. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { ImportFile, ImportOptions, ImportRequest } from "../../import-messages.js";
+import { fileBytesMax, type ImportFile, type ImportOptions, type ImportRequest } from "../../import-messages.js";
 import type { ApiResponse } from "../../messages.js";
 import { callApi, errorMessage, Refusal } from "../api-client.js";
 import { Checkbox, ConfirmDialog, useWork } from "../controls/dialog.js";
@@ -9,9 +9,6 @@ import { useNameText } from "../controls/names.js";
 import { notify } from "../controls/notices.js";
 import { counted, number, printable, size } from "../format.js";
 import { MaskedText } from "../secrets.js";
-
-/** Maximum size of the files that fit in one API request. */
-const fileBytesMax = 12_000_000;
 
 interface ImportProps {
   /** The keys of a configuration are placed below this prefix. The keys of an export that do not have it are skipped. */

@@ -134,7 +134,7 @@ const keyTypes = new Map([
 ]);
 
 /** Minimum size of an RSA key. The jose library rejects shorter keys (RFC 7518, section 3.3). */
-const rsaBitsMin = 2048;
+export const rsaBitsMin = 2048;
 
 function assertKeyMatchesMethod(method: string, { asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
   const kind = [asymmetricKeyType, asymmetricKeyDetails?.namedCurve].filter((part) => part !== undefined).join(" ");

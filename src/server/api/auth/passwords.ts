@@ -41,7 +41,7 @@ export interface PasswordThreadsOptions {
 }
 
 /** Maximum number of queued passwords: 20 s of work for one thread at the default cost. */
-const waitingMax = 256;
+export const waitingMax = 256;
 const threadsMax = 4;
 /** Approximate time of one round of bcrypt. On a busy machine, the measured time would make a single login look like a high load. */
 const roundMs = 0.06;

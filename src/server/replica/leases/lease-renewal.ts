@@ -73,7 +73,7 @@ export class ReplicaLeases implements LeaseClock {
     this.options = options;
     const { heartbeatMs, electionMs } = options.limits;
     const electionTicks = Math.floor(electionMs / heartbeatMs);
-    this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
+    this.ttlSecondsMin = minimumTtlSeconds(electionTicks, heartbeatMs);
     this.active = new ActiveClock(options.clock, { tickMs: heartbeatMs });
     this.lastTickMs = options.clock.monotonicMs();
     this.expiry = new LeaseExpiry({
@@ -431,4 +431,9 @@ export class ActiveClock {
     if (this.isPaused) return this.activeMs;
     return this.activeMs + Math.min(this.clock.monotonicMs() - this.lastTickMs, this.stepMsMax);
   }
+}
+
+/** Returns the shortest TTL that a lease gets: one and a half election timeouts, rounded up. */
+export function minimumTtlSeconds(electionTicks: number, heartbeatMs: number): number {
+  return Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
 }

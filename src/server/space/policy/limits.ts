@@ -4,7 +4,7 @@ import { freeBytesMin } from "./disk-thresholds.js";
 import type { SpaceLimits, SpaceSample } from "./sample.js";
 
 /** etcd's quota when none is configured. */
-const quotaBytesDefault = 2 * 1024 ** 3;
+export const quotaBytesDefault: number = 2 * 1024 ** 3;
 /**
  * The default quota of auto-maintenance, as a share of the disk. A defragmentation or an incoming snapshot needs as much again, and the Raft
  * log and the WALs need some of the rest.
