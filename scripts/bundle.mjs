@@ -29,6 +29,8 @@ const program = {
   banner: {
     js: 'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);',
   },
+  // The unused parts of AWS's packages can be dropped only from their ES modules.
+  mainFields: ["module", "main"],
   minifySyntax: true,
   minifyWhitespace: true,
 };

@@ -23,7 +23,15 @@ const external = Object.keys({ ...dependencies, ...optionalDependencies, ...peer
 /** These packages have no CommonJS build, so the CommonJS copy includes them. */
 const withoutCommonJs = ["age-encryption", "jose", "tinyqueue"];
 
-const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning" };
+// AWS's credential providers are devDependencies, and so are bundled: their version ranges admit releases that drop Node 20. Their CommonJS
+// builds cannot run in an ES module bundle.
+const defaults = {
+  bundle: true,
+  platform: "node",
+  target: "node20",
+  logLevel: "warning",
+  mainFields: ["module", "main"],
+};
 // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
 const library = { ...defaults, inject: ["src/base/async/real-timers.ts"], minifySyntax: true, define: defineCommit() };
 

@@ -364,6 +364,13 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   ],
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
+  "@aws-sdk/core": ["src/backup/store/credentials/"],
+  "@aws-sdk/credential-provider-http": ["src/backup/store/credentials/"],
+  "@aws-sdk/credential-provider-ini": ["src/backup/store/credentials/"],
+  "@aws-sdk/credential-provider-web-identity": ["src/backup/store/credentials/"],
+  "@smithy/core": ["src/backup/store/credentials/"],
+  "@smithy/credential-provider-imds": ["src/backup/store/credentials/"],
+  "@smithy/node-http-handler": ["src/backup/store/credentials/"],
   "@humanwhocodes/momoa": ["src/admin/config/formats/json.ts"],
   "@oclif/core": ["src/cli/"],
   "@peculiar/x509": ["src/certificates/issue.ts"],

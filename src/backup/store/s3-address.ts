@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { decodePem } from "../../base/text/text-encoding.js";
+import { readProfile } from "./credentials/profile.js";
 import type { StoreOptions } from "./types.js";
 import { assertRegion, parseEndpoint, type S3Location } from "./url.js";
 import { firstVariable, readVariable } from "./variables.js";
@@ -17,6 +18,8 @@ export interface BucketAddress {
   readonly ca: string | undefined;
   /** The source of the proxy variables. Empty unless the URL enables them. */
   readonly proxyEnv: StoreOptions["env"];
+  /** The kind of endpoint at AWS, which also applies to STS and SSO. */
+  readonly variant: { readonly useFipsEndpoint: boolean; readonly useDualstackEndpoint: boolean };
 }
 
 export async function findBucketAddress(location: S3Location, env: StoreOptions["env"]): Promise<BucketAddress> {
@@ -25,7 +28,21 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
   const [region, regionSource] = first(location.region, "AWS_REGION", "AWS_DEFAULT_REGION") ?? ["us-east-1", ""];
   assertRegion(region, regionSource);
   const custom = first(location.endpoint, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
-  const endpoint = parseEndpoint(...(custom ?? [awsEndpoint("s3", region), regionSource]));
+  // A service with keys in its variables may have no access to its home directory.
+  const { init, chain } = await readProfile(env, false);
+  const isOn = (setting: string): boolean => {
+    const inProfile = [chain[0]?.[setting] ?? "false", `${setting} of profile "${init.profile}"`] as const;
+    const [value, source] = firstVariable(env, `AWS_${setting.toUpperCase()}`) ?? inProfile;
+    if (/^false$/i.test(value)) return false;
+    if (!/^true$/i.test(value)) throw new Error(`invalid ${source}: use true or false`);
+    if (custom === undefined) return true;
+    throw new Error(`${source} cannot apply to the endpoint in ${custom[1]}: set AWS_${setting.toUpperCase()}=false`);
+  };
+  const variant = { useFipsEndpoint: isOn("use_fips_endpoint"), useDualstackEndpoint: isOn("use_dualstack_endpoint") };
+  const service = `s3${variant.useFipsEndpoint ? "-fips" : ""}${variant.useDualstackEndpoint ? ".dualstack" : ""}`;
+  const atAws = `https://${service}.${region}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
+  if (variant.useFipsEndpoint && region.startsWith("cn-")) throw new Error(`region ${region} has no FIPS endpoint`);
+  const endpoint = parseEndpoint(...(custom ?? [atAws, regionSource]));
   // A wildcard certificate does not cover a bucket name with dots.
   const isPathStyle = location.isPathStyle ?? (custom !== undefined || !/^[a-z\d-]+$/.test(location.bucket));
   if (!isPathStyle && isIP(endpoint.hostname.replace(/^\[|\]$/g, "")) !== 0) {
@@ -39,13 +56,10 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
     url,
     endpoint: endpoint.origin + path,
     region,
+    variant,
     proxyEnv: location.usesProxy ? env : {},
     ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")),
   };
-}
-
-export function awsEndpoint(service: "s3" | "sts", region: string): string {
-  return `https://${service}.${region}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
 }
 
 async function readCaBundle(path: string | undefined): Promise<string | undefined> {

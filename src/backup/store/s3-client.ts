@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import type * as Aws4Fetch from "aws4fetch";
 import { explainMissing } from "../optional-packages.js";
 import { findCredentials } from "./credentials/find.js";
-import type { CredentialSource, Credentials } from "./credentials/keys.js";
+import type { CredentialSource, Credentials } from "./credentials/renewal.js";
 import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js";
 import { findProxy } from "./http-proxy.js";
 import { AttemptError, defaultStallMs } from "./retry.js";

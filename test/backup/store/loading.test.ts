@@ -33,20 +33,23 @@ async function loadedPackages(variables: Record<string, string>, isDone: () => P
   child.kill("SIGTERM");
   await closed;
   const reports = readdirSync(coverage).map((file) => readFileSync(join(coverage, file), "utf8"));
-  return ["age-encryption", "aws4fetch"].filter((name) =>
+  const packages = ["age-encryption", "aws4fetch"].filter((name) =>
     reports.some((text) => text.includes(`node_modules/${name}/`)),
   );
+  // AWS's packages are bundled, so their functions identify them.
+  const bundled = ["parseKnownFiles", "fromIni"].filter((name) => reports.some((text) => text.includes(`"${name}"`)));
+  return [...packages, ...bundled];
 }
 
 it("loads no backup package without --backup-url", async () => {
   expect(await loadedPackages({}, () => Promise.resolve(true))).toEqual([]);
 });
 
-it.runIf(hasS3Server())("loads both packages for an encrypted backup to S3", async () => {
+it.runIf(hasS3Server())("loads all but AWS's providers for an encrypted backup to S3 with keys", async () => {
   const s3 = await startS3Server();
   onTestFinished(() => s3.stop());
   const recipient = await identityToRecipient(await generateX25519Identity());
   const env = { ...s3.env, ETCD_BACKUP_URL: s3.url("loading"), ETCD_BACKUP_RECIPIENT: recipient };
   const isShipped = async (): Promise<boolean> => (await (await s3.request("GET", "")).text()).includes(".db.gz.age");
-  expect(await loadedPackages(env, isShipped)).toEqual(["age-encryption", "aws4fetch"]);
+  expect(await loadedPackages(env, isShipped)).toEqual(["age-encryption", "aws4fetch", "parseKnownFiles"]);
 });

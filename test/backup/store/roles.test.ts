@@ -1,13 +1,16 @@
 /** The credentials of IAM roles. Requests go only to services on loopback; the addresses at AWS are compared, and never contacted. */
+import { createHash } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
+import type { Socket } from "node:net";
 import { join } from "node:path";
 import { inspect } from "node:util";
 import { exportJWK, generateKeyPair, SignJWT } from "jose";
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
-import { findCredentials } from "../../../src/backup/store/credentials/find.js";
-import { findContainerRole, findWebIdentity } from "../../../src/backup/store/credentials/roles.js";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
+import { findCredentials as findInProcess } from "../../../src/backup/store/credentials/find.js";
+import { findAgentUrl } from "../../../src/backup/store/credentials/providers.js";
 import { openStore } from "../../../src/backup/store/open.js";
+import type { BucketAddress } from "../../../src/backup/store/s3-address.js";
 import type { StoreOptions } from "../../../src/backup/store/types.js";
 import { startCredentialService } from "../../support/backup/credential-service.js";
 import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
@@ -17,10 +20,28 @@ import { isNightly } from "../../support/settings.js";
 import { concat, scratchDirectory, signal } from "./streams.js";
 
 const keys = { AWS_ACCESS_KEY_ID: "role-id", AWS_SECRET_ACCESS_KEY: "hunter2-secret" };
-const bucket = { url: "http://127.0.0.1/b", region: "eu-west-1", ca: undefined, endpoint: "", proxyEnv: {} };
+const variant = { useFipsEndpoint: false, useDualstackEndpoint: false };
+const bucket = { variant, url: "http://127.0.0.1/b", region: "eu-west-1", ca: undefined, endpoint: "", proxyEnv: {} };
 const atAws = { ...bucket, url: "https://b.s3.eu-west-1.amazonaws.com" };
 const arn = "arn:aws:iam::123456789012:role/backup";
 const kinds = ["web", "container", "instance"] as const;
+
+// AWS's providers read some variables from the process. Nothing listens on the default endpoints.
+beforeEach(() => {
+  for (const name of Object.keys(process.env)) if (name.startsWith("AWS_")) vi.stubEnv(name, undefined);
+  stubEnv({ HOME: scratchDirectory(), AWS_ENDPOINT_URL: "http://127.0.0.1:1", AWS_EC2_METADATA_DISABLED: "true" });
+});
+afterEach(() => void vi.unstubAllEnvs());
+
+function stubEnv(env: StoreOptions["env"]) {
+  if ("AWS_EC2_METADATA_SERVICE_ENDPOINT" in env) vi.stubEnv("AWS_EC2_METADATA_DISABLED", undefined);
+  for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+}
+
+function findCredentials(options: StoreOptions, address: BucketAddress) {
+  stubEnv(options.env);
+  return findInProcess(options, address);
+}
 
 function fileWith(content: string | Buffer) {
   const path = join(scratchDirectory(), "token");
@@ -87,16 +108,19 @@ describe("the settings of a role", () => {
   });
 
   it.each([
-    [{}, "https://sts.eu-west-1.amazonaws.com/"],
-    [{ AWS_REGION: "cn-north-1" }, "https://sts.cn-north-1.amazonaws.com.cn/"],
-    [{ AWS_ENDPOINT_URL: "http://all.test" }, "http://all.test/"],
-    [{ AWS_ENDPOINT_URL: "http://all.test", AWS_ENDPOINT_URL_STS: "http://sts.test/a" }, "http://sts.test/a"],
-  ])("%j locate STS at %s", async (env, url) => {
-    const role = await findWebIdentity(
-      { AWS_WEB_IDENTITY_TOKEN_FILE: fileWith("t"), AWS_ROLE_ARN: arn, ...env },
-      atAws,
-    );
-    expect(role?.url.href).toBe(url);
+    [{}, {}, "sts.eu-west-1.amazonaws.com"],
+    [{ AWS_REGION: "cn-north-1" }, {}, "sts.cn-north-1.amazonaws.com.cn"],
+    [{ AWS_REGION: "us-east-2" }, { useFipsEndpoint: true }, "sts-fips.us-east-2.amazonaws.com"],
+    [{}, { useDualstackEndpoint: true }, "sts.eu-west-1.api.aws"],
+    [{ AWS_ENDPOINT_URL: "https://all.test" }, {}, "all.test"],
+    [{ AWS_ENDPOINT_URL: "https://all.test", AWS_ENDPOINT_URL_STS: "https://sts.test/a" }, {}, "sts.test"],
+  ])("%j and %j locate STS at %s", async (settings, kind, host) => {
+    // The proxy refuses the tunnel, so the host is never contacted.
+    const proxy = createServer().on("connect", (_, socket: Socket) => socket.end("HTTP/1.1 403 No\r\n\r\n"));
+    const proxyEnv = { HTTPS_PROXY: await listenDuringTest(proxy) };
+    const env = { AWS_WEB_IDENTITY_TOKEN_FILE: fileWith("t"), AWS_ROLE_ARN: arn, ...settings };
+    const source = await findCredentials({ env }, { ...atAws, proxyEnv, variant: { ...variant, ...kind } });
+    await expect(source.get(false, signal)).rejects.toThrow(`for a connection to ${host}:443`);
   });
 
   it.each([
@@ -105,8 +129,8 @@ describe("the settings of a role", () => {
     ["FULL_URI", "http://169.254.170.23/v1/credentials", undefined],
     ["FULL_URI", "http://[fd00:ec2::23]/v1/credentials", undefined],
     ["FULL_URI", "https://agent.test/get?role=a", undefined],
-  ])("accept the %s %s", async (name, value, url) => {
-    expect((await findContainerRole({ [`AWS_CONTAINER_CREDENTIALS_${name}`]: value }))?.url.href).toBe(url ?? value);
+  ])("accept the %s %s", (name, value, url) => {
+    expect(findAgentUrl({ [`AWS_CONTAINER_CREDENTIALS_${name}`]: value })).toBe(url ?? value);
   });
 
   it.each([
@@ -122,6 +146,8 @@ describe("the settings of a role", () => {
     ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://a:hunter2@localhost/" }, "AUTHORIZATION_TOKEN"],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN: "hunter2\nx" }, "contains a control"],
     ["instance", { AWS_EC2_METADATA_SERVICE_ENDPOINT: "localhost" }, "invalid AWS_EC2_METADATA_SERVICE_ENDPOINT"],
+    ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://127.0.0.1x/" }, "a loopback address"],
+    ["instance", { AWS_EC2_METADATA_SERVICE_ENDPOINT: "http://127.0.0.1:1/path" }, "use http://HOST"],
     ["instance", { AWS_EC2_METADATA_DISABLED: "True" }, "AWS_EC2_METADATA_DISABLED forbids"],
   ] as const)("are refused at startup: %s, case %#", async (kind, env, message) => {
     const finding = findCredentials({ env: { ...(await startRoles())[kind], ...env } }, bucket);
@@ -206,8 +232,8 @@ describe("the credentials of a role", () => {
     await expect(second).rejects.toThrow("the store was closed");
   });
 
-  it("time out if the response never ends", async () => {
-    const { service, session } = await setUp("instance", { stallMs: 200 });
+  it.each(kinds)("time out if the response never ends: %s", async (kind) => {
+    const { service, session } = await setUp(kind, { stallMs: 200 });
     service.fault = (response) => {
       const timer = setInterval(() => response.write(" "), 10);
       onTestFinished(() => clearInterval(timer));
@@ -227,14 +253,9 @@ describe("the credentials of a role", () => {
     [400, '{"code":"InvalidIdInRequest","message":"unknown"}', "refused", "InvalidIdInRequest: unknown"],
     [404, "no association\n", "refused", "404: no association"],
     [302, "", "refused", "HTTP 302"],
-    [200, '{"Code":"AssumeRoleUnauthorizedAccess","Message":"no"}', "refused", "AssumeRoleUnauthorizedAccess: no"],
+    [200, '{"Code":"AssumeRoleUnauthorizedAccess","Message":"no"}', "refused", "unexpected response"],
     [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2', "refused", "unexpected response"],
-    [
-      200,
-      '{"AccessKeyId":"a","SecretAccessKey":"hunter2","Expiration":"soon"}',
-      "refused",
-      "without a valid Expiration",
-    ],
+    [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2","Expiration":"soon"}', "refused", "unexpected response"],
     [
       200,
       '{"AccessKeyId":"a","SecretAccessKey":"s","Token":"hunter2\\n","Expiration":"2100"}',
@@ -244,17 +265,102 @@ describe("the credentials of a role", () => {
     [200, "null", "refused", "unexpected response"],
     [500, "x".repeat(300_000), "refused", "unexpected response"],
   ])("report a failure with status %i without a secret, case %#", async (status, body, kind, message) => {
-    const { service, session } = await setUp("web");
-    service.fault = (response) => response.writeHead(status).end(body);
-    const error = await session().catch((reason: unknown) => reason);
-    expect(error).toMatchObject({ kind, message: expect.stringContaining(message) });
-    expect(inspect(error, { depth: null })).not.toContain("hunter2");
+    for (const role of body.includes("%2B") ? (["web"] as const) : kinds) {
+      const { service, session } = await setUp(role);
+      const isLast = (path = "") => role !== "instance" || path.endsWith("backup-role");
+      service.fault = (response, respond) =>
+        isLast(response.req.url) ? response.writeHead(status).end(body) : respond();
+      const error = await session().catch((reason: unknown) => reason);
+      expect(error).toMatchObject(
+        role === "instance" ? { code: "" } : { kind, message: expect.stringContaining(message) },
+      );
+      expect(inspect(error, { depth: null })).not.toContain("hunter2");
+    }
+  });
+
+  it("never come from version 1 of the metadata service", async () => {
+    const { service, session } = await setUp("instance");
+    service.fault = (response) => response.writeHead(403).end();
+    await expect(session()).rejects.toThrow("no IMDSv2 token");
+    expect(service.requests).toHaveLength(1);
   });
 
   it("report an instance without a role", async () => {
     const { service, session } = await setUp("instance");
     service.fault = (response, respond) => (response.req.method === "PUT" ? respond() : response.writeHead(404).end());
     await expect(session()).rejects.toThrow("no IAM role is attached to the instance");
+  });
+});
+
+describe("a profile", () => {
+  const base = "[profile base]\naws_access_key_id=base\naws_secret_access_key=hunter2";
+  const sso =
+    "sso_account_id=1\nsso_role_name=backup\nsso_session=s\n[sso-session s]\nsso_region=eu-west-1\nsso_start_url=https://sso.test";
+
+  async function setUpProfile(settings: string) {
+    const { service, file, ...roles } = await startRoles();
+    const HOME = scratchDirectory();
+    mkdirSync(join(HOME, ".aws/sso/cache"), { recursive: true });
+    writeFileSync(join(HOME, ".aws/config"), `${base}\n[default]\n${settings.replace("TOKEN_FILE", file)}`);
+    const logIn = (token: object) =>
+      writeFileSync(
+        join(HOME, `.aws/sso/cache/${createHash("sha1").update("s").digest("hex")}.json`),
+        JSON.stringify(token),
+      );
+    logIn({ accessToken: service.token, expiresAt: "2200-01-01T00:00:00Z" });
+    return { ...roles, service, logIn, env: { HOME, AWS_ENDPOINT_URL: service.url } };
+  }
+
+  it.each([
+    [`role_arn=${arn}\nsource_profile=base`, 1],
+    [`role_arn=${arn}\nweb_identity_token_file=TOKEN_FILE`, 1],
+    [sso, 1],
+    [`role_arn=${arn}\nsource_profile=login\n[profile login]\n${sso}`, 2],
+  ])("gets credentials with %j, and does not query the metadata service", async (settings, requests) => {
+    const { service, env } = await setUpProfile(settings);
+    const metadata = await startRoles();
+    const credentials = await credentialsIn({ ...env, ...metadata.instance, AWS_DEFAULTS_MODE: "auto" });
+    expect(credentials.sessionToken).toBe(`session-${requests}`);
+    expect([service.requests.length, metadata.service.requests.length]).toEqual([requests, 0]);
+  });
+
+  it("assumes a role with the instance's role, only if the address is set", async () => {
+    const { env, instance } = await setUpProfile(`role_arn=${arn}\ncredential_source=Ec2InstanceMetadata`);
+    await expect(findCredentials({ env }, bucket)).rejects.toThrow("set AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    expect((await credentialsIn({ ...env, ...instance })).sessionToken).toBe("session-2");
+  });
+
+  it("reports an expired SSO token, and refreshes one that has a refresh token", async () => {
+    const { env, logIn } = await setUpProfile(sso);
+    const source = await findCredentials({ env }, bucket);
+    const expired = { accessToken: "old", expiresAt: "2001-01-01T00:00:00Z" };
+    logIn(expired);
+    await expect(source.get(false, signal)).rejects.toThrow("aws sso login");
+    logIn({ ...expired, clientId: "id", clientSecret: "secret", refreshToken: "refresh" });
+    expect((await source.get(false, signal)).sessionToken).toBe("session-1");
+  });
+
+  it("runs a credential_process, and does not quote its output", async () => {
+    const output = fileWith('{"Version":1,"AccessKeyId":"process","SecretAccessKey":"hunter2"}');
+    expect((await credentialsIn((await setUpProfile(`credential_process=cat ${output}`)).env)).accessKeyId).toBe(
+      "process",
+    );
+    const { env } = await setUpProfile(`credential_process=cat ${output} >&2 && false`);
+    await expect(credentialsIn(env)).rejects.toThrow(/: its credential_process failed; run it to see why$/);
+  });
+
+  it("is skipped if it is the default one and has no credentials", async () => {
+    const { env, container } = await setUpProfile("region=eu-west-1");
+    expect((await credentialsIn({ ...env, ...container })).accessKeyId).toBe("role-id");
+  });
+
+  it.each([
+    [`role_arn=${arn}\naws_access_key_id=a\naws_secret_access_key=b`, "but no source_profile"],
+    [`role_arn=${arn}\nsource_profile=base\nmfa_serial=1`, "needs MFA"],
+    [`role_arn=${arn}\nweb_identity_token_file=TOKEN_FILE`, "needs AWS_ENDPOINT_URL_STS"],
+  ])("is refused at startup with %j", async (settings, message) => {
+    const { HOME } = (await setUpProfile(settings)).env;
+    await expect(findCredentials({ env: { HOME } }, bucket)).rejects.toThrow(message);
   });
 });
 
@@ -285,6 +391,7 @@ describe.runIf(hasS3Server())("an S3 store with a role", () => {
     const { service, ...roles } = await startRoles(server.env);
     const proxy = await S3Proxy.start(server);
     onTestFinished(() => proxy.stop());
+    stubEnv(roles[kind]);
     service.fault = (response, respond) => (service.requests.length === 1 ? response.destroy() : respond());
     const store = await openStore(`${server.url(kind)}?endpoint=${proxy.env.AWS_ENDPOINT_URL_S3}`, {
       env: roles[kind],

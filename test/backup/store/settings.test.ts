@@ -160,6 +160,9 @@ describe("the address of a bucket", () => {
     ["s3://a.b", { AWS_REGION: "one", AWS_DEFAULT_REGION: "two" }, "https://s3.one.amazonaws.com/a.b"],
     ["s3://b?region=url&path-style=true", { AWS_REGION: "env" }, "https://s3.url.amazonaws.com/b"],
     ["s3://b", { AWS_ENDPOINT_URL: "http://all.test" }, "http://all.test/b"],
+    ["s3://b", { AWS_USE_FIPS_ENDPOINT: "true" }, "https://b.s3-fips.us-east-1.amazonaws.com"],
+    ["s3://a.b", { AWS_USE_DUALSTACK_ENDPOINT: "True" }, "https://s3.dualstack.us-east-1.amazonaws.com/a.b"],
+    ["s3://b", { AWS_CONFIG_FILE: import.meta.dirname }, "https://b.s3.us-east-1.amazonaws.com"],
     ["s3://b", both, "http://s3.test/base/b"],
     ["s3://b?endpoint=https://url.test:9000&path-style=false", both, "https://b.url.test:9000"],
   ])("%s with %j is %s", async (url, env, expected) => {
@@ -168,11 +171,22 @@ describe("the address of a bucket", () => {
 
   it.each([
     ["s3://b", { AWS_ENDPOINT_URL: "minio:9000" }, "invalid AWS_ENDPOINT_URL: use https://"],
+    ["s3://b", { AWS_USE_FIPS_ENDPOINT: "1" }, "invalid AWS_USE_FIPS_ENDPOINT: use true or false"],
+    ["s3://b?region=cn-north-1", { AWS_USE_FIPS_ENDPOINT: "true" }, "has no FIPS endpoint"],
+    ["s3://b", { ...both, AWS_USE_DUALSTACK_ENDPOINT: "true" }, "cannot apply to the endpoint in AWS_ENDPOINT_URL_S3"],
     ["s3://b", { AWS_REGION: "a/b" }, "invalid AWS_REGION"],
     ["s3://b", { AWS_CA_BUNDLE: import.meta.dirname }, "cannot read AWS_CA_BUNDLE"],
     ["s3://b?endpoint=http://127.0.0.1&path-style=false", {}, "needs an endpoint with a host name"],
   ])("%s with %j is refused", async (url, env, message) => {
     await expect(find(url, env)).rejects.toThrow(message);
+  });
+
+  it("follows the profile's FIPS and dual-stack settings, unless a variable overrides them", async () => {
+    const env = { HOME: homeWith(""), AWS_PROFILE: "p" };
+    writeFileSync(join(env.HOME, ".aws/config"), "[profile p]\nuse_fips_endpoint=true\nuse_dualstack_endpoint=true");
+    expect((await find("s3://b", env)).url).toBe("https://b.s3-fips.dualstack.us-east-1.amazonaws.com");
+    const overridden = { ...env, AWS_USE_FIPS_ENDPOINT: "false" };
+    expect((await find("s3://b", overridden)).url).toBe("https://b.s3.dualstack.us-east-1.amazonaws.com");
   });
 
   it("is trusted only with the CA in AWS_CA_BUNDLE", async () => {
@@ -211,7 +225,8 @@ describe("the address of a bucket", () => {
   });
 });
 
-const bucket = { url: "http://127.0.0.1/b", region: "us-east-1", ca: undefined, endpoint: "", proxyEnv: {} };
+const variant = { useFipsEndpoint: false, useDualstackEndpoint: false };
+const bucket = { variant, url: "http://127.0.0.1/b", region: "us-east-1", ca: undefined, endpoint: "", proxyEnv: {} };
 const credentialsIn = async (env: Record<string, string>) =>
   await (await findCredentials({ env }, bucket)).get(false, signal);
 function homeWith(text: string): string {
@@ -227,8 +242,8 @@ describe("credentials", () => {
     "[default]",
     "aws_access_key_id = first",
     "aws_secret_access_key = a/b+c",
-    "[ other ] ; comment",
-    'AWS_ACCESS_KEY_ID="second"',
+    "[other] ; comment",
+    "AWS_ACCESS_KEY_ID=second",
     "aws_secret_access_key=x#y # comment",
     "aws_session_token=t==",
     "[role]",
@@ -244,7 +259,9 @@ describe("credentials", () => {
     const first = await source.get(true, signal);
     rmSync(join(HOME, ".aws/credentials"));
     expect([await source.get(true, signal), await source.get(true, signal)]).toEqual([first, first]);
-    expect(onStaleCredentials.mock.calls).toEqual([[expect.stringContaining("cannot read the S3 credentials file")]]);
+    expect(onStaleCredentials.mock.calls).toEqual([
+      [expect.stringMatching(/no profile "other".*a restart would fail/)],
+    ]);
     writeFileSync(join(HOME, ".aws/credentials"), file);
     await source.get(true, signal);
     expect(onStaleCredentials.mock.calls.slice(1)).toEqual([[undefined]]);
@@ -268,14 +285,14 @@ describe("credentials", () => {
 
   it.each([
     [{ HOME: "" }, "or use an IAM role"],
-    [{ HOME: "", AWS_PROFILE: "other" }, "AWS_PROFILE needs HOME"],
-    [{ HOME: import.meta.dirname, AWS_PROFILE: "sso" }, "aws configure export-credentials"],
+    [{ HOME: "", AWS_PROFILE: "other" }, 'there is no profile "other"'],
+    [{ AWS_CONFIG_FILE: import.meta.dirname }, "cannot read the S3 config file"],
     [{ HOME: import.meta.dirname }, "no S3 credentials: set AWS_ACCESS_KEY_ID"],
     [{ AWS_SECRET_ACCESS_KEY: "hunter2" }, "AWS_ACCESS_KEY_ID is not set"],
     [{ ...keys, AWS_SESSION_TOKEN: "hunter2\nx" }, "AWS_SESSION_TOKEN contains a control"],
     [{ AWS_SHARED_CREDENTIALS_FILE: "absent" }, "cannot read the S3 credentials file absent"],
     [{ AWS_PROFILE: "absent" }, 'there is no profile "absent"'],
-    [{ AWS_PROFILE: "role" }, "assumes a role"],
+    [{ AWS_PROFILE: "role" }, "has a role_arn"],
     [{ AWS_PROFILE: "half" }, 'aws_access_key_id of profile "half"'],
   ])("are refused with %j", async (env, message) => {
     const finding = credentialsIn({ HOME: homeWith(file), ...env });

@@ -1,4 +1,4 @@
-/** Simulates STS, a container's credential agent and EC2's metadata service on one loopback port. */
+/** Simulates STS, SSO, a container's credential agent and EC2's metadata service on one loopback port. */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { text } from "node:stream/consumers";
 import { listenDuringTest } from "../network/foreign-servers.js";
@@ -29,17 +29,27 @@ export async function startCredentialService(keys: CredentialService["keys"]): P
     Expiration: "2001-01-01T01:00:00Z",
   });
   const route = ({ method, url: path, headers }: IncomingMessage, form: Record<string, string>): string | undefined => {
-    if (method === "POST" && "content-length" in headers && form["WebIdentityToken"] === service.token) {
+    const action = form["Action"];
+    const isSigned = action === "AssumeRole" && headers.authorization?.startsWith("AWS4-HMAC-SHA256 ");
+    if (method === "POST" && "content-length" in headers && (isSigned || form["WebIdentityToken"] === service.token)) {
       const fields = Object.entries(issue("SessionToken")).map(([name, value]) => `<${name}>${value}</${name}>`);
-      const result = `<AssumeRoleWithWebIdentityResult><Credentials>${fields.join("\n")}</Credentials></AssumeRoleWithWebIdentityResult>`;
-      return `<AssumeRoleWithWebIdentityResponse>${result}</AssumeRoleWithWebIdentityResponse>`;
+      const result = `<${action}Result><Credentials>${fields.join("\n")}</Credentials></${action}Result>`;
+      return `<${action}Response>${result}</${action}Response>`;
     }
+    if (path?.startsWith("/federation/credentials?") && headers["x-amz-sso_bearer_token"] === service.token) {
+      const { AccessKeyId: accessKeyId, SecretAccessKey: secretAccessKey, Expiration } = issue("");
+      const [sessionToken, expiration] = [`session-${issued}`, Date.parse(Expiration)];
+      return JSON.stringify({ roleCredentials: { accessKeyId, secretAccessKey, sessionToken, expiration } });
+    }
+    if (path === "/token") return JSON.stringify({ accessToken: service.token, expiresIn: 3600 });
     if (path === "/agent" && headers.authorization === service.token) return JSON.stringify(issue("Token"));
     if (method === "PUT" && path === "/latest/api/token" && "x-aws-ec2-metadata-token-ttl-seconds" in headers)
       return "metadata_token==";
     if (headers["x-aws-ec2-metadata-token"] !== "metadata_token==") return undefined;
     if (path === rolesPath) return "backup-role\n";
-    return path === `${rolesPath}backup-role` ? JSON.stringify({ Code: "Success", ...issue("Token") }) : undefined;
+    if (path !== `${rolesPath}backup-role`) return undefined;
+    // AWS's provider does not expose the Date header.
+    return JSON.stringify({ Code: "Success", ...issue("Token"), Expiration: new Date(Date.now() + 3_600_000) });
   };
   const handle = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const form = Object.fromEntries(new URLSearchParams(await text(request)));

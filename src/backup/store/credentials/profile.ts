@@ -1,0 +1,43 @@
+/** Reads the selected profile of AWS's shared credentials and config files. */
+import { readFile } from "node:fs/promises";
+import { devNull } from "node:os";
+import { join } from "node:path";
+import { parseKnownFiles } from "@smithy/core/config";
+import { errorCode } from "../../../base/error-values.js";
+import { systemErrorMessage } from "../../../base/go/system-errors.js";
+import type { StoreOptions } from "../types.js";
+import { readVariable } from "../variables.js";
+
+export type Settings = Readonly<Record<string, string | undefined>>;
+
+export interface Profile {
+  /** The options that select the profile in AWS's providers. */
+  readonly init: { profile: string; filepath: string; configFilepath: string; ignoreCache: true };
+  /** The settings of the profile, followed by those of each `source_profile`. Empty if the profile does not exist. */
+  readonly chain: readonly Settings[];
+}
+
+/** AWS's parser takes an unreadable file for an empty one, which would select another identity. Such a file is an error if `isStrict`. */
+export async function readProfile(env: StoreOptions["env"], isStrict = true): Promise<Profile> {
+  const home = readVariable(env, "HOME") ?? readVariable(env, "USERPROFILE");
+  const locate = async (variable: string, name: string): Promise<string> => {
+    const given = readVariable(env, variable);
+    const path = home === undefined ? given : (given?.replace(/^~(?=\/)/, () => home) ?? join(home, ".aws", name));
+    try {
+      return path === undefined ? devNull : await readFile(path).then(() => path);
+    } catch (error) {
+      const isOptional = given === undefined || name === "config";
+      if (!isStrict || (isOptional && ["ENOENT", "ENOTDIR"].includes(errorCode(error)))) return devNull;
+      throw new Error(`cannot read the S3 ${name} file ${path}: ${systemErrorMessage(error)}`, { cause: error });
+    }
+  };
+  const filepath = await locate("AWS_SHARED_CREDENTIALS_FILE", "credentials");
+  const configFilepath = await locate("AWS_CONFIG_FILE", "config");
+  const profile = readVariable(env, "AWS_PROFILE") ?? "default";
+  const init = { profile, filepath, configFilepath, ignoreCache: true } as const;
+  const all = filepath === devNull && configFilepath === devNull ? {} : await parseKnownFiles(init);
+  const chain: Settings[] = [];
+  for (let next = all[profile]; next && !chain.includes(next); next = all[next["source_profile"] ?? ""])
+    chain.push(next);
+  return { init, chain };
+}
