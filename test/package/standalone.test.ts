@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcessByStdio, execFile, spawn, spawnSync } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { copyFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { Agent, type IncomingMessage, request } from "node:http";
@@ -205,6 +205,24 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     await expect.poll(verified, { interval: 500 }).toMatch(/revision 2\b/);
     const onNode = [join(root, "bin/litectl.js"), "backup", "verify", url, `--identity=${chrootDir}/data/key.txt`];
     expect((await run(process.execPath, onNode, { env: s3.env })).stdout).toMatch(/revision 2\b/);
+    // AWS's providers import SSO and STS dynamically, which bundlers have broken before.
+    const aws = join(chrootDir, "data/.aws");
+    await mkdir(join(aws, "sso/cache"), { recursive: true });
+    const login = "sso_start_url=s\nsso_region=us-east-1\nsso_account_id=1\nsso_role_name=r";
+    await writeFile(join(aws, "config"), `[profile a]\nrole_arn=r\nsource_profile=b\n[profile b]\n${login}`);
+    const cached = JSON.stringify({ accessToken: sts.token, expiresAt: "2200-01-01T00:00:00Z" });
+    await writeFile(join(aws, `sso/cache/${createHash("sha1").update("s").digest("hex")}.json`), cached);
+    const agent = {
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: `${sts.url}/agent`,
+      AWS_CONTAINER_AUTHORIZATION_TOKEN: sts.token,
+    };
+    for (const source of [{ AWS_PROFILE: "a" }, agent, {}]) {
+      const variables = { ...env, ...sts.env, ...source, AWS_ENDPOINT_URL: sts.url };
+      const succeeded = { stdout: expect.stringMatching(/revision 2\b/), stderr: expect.not.stringMatching(/AWS SDK/) };
+      expect(await run("chroot", verify, { env: { ...variables, HOME: "/data" } })).toMatchObject(succeeded);
+      const HOME = dirname(aws);
+      expect(await run(process.execPath, onNode, { env: { ...variables, HOME } })).toMatchObject(succeeded);
+    }
     // This response is decoded partly by litectl's bundle, and partly by the modules that it shares with the server.
     expect(await inChroot("/bin/litectl", "backup", "status", `--endpoints=127.0.0.1:${client}`)).toMatch(
       /revision 2\b/,

@@ -278,6 +278,13 @@ describe("the credentials of a role", () => {
     }
   });
 
+  it("may have an expiration with an offset", async () => {
+    const { service, session } = await setUp("container");
+    const issued = { AccessKeyId: "a", SecretAccessKey: "s", Token: "t", Expiration: "2200-01-01T00:00:00+00:00" };
+    service.fault = (response) => response.end(JSON.stringify(issued));
+    expect(await session()).toBe("t");
+  });
+
   it("never come from version 1 of the metadata service", async () => {
     const { service, session } = await setUp("instance");
     service.fault = (response) => response.writeHead(403).end();

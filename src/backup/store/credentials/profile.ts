@@ -19,6 +19,8 @@ export interface Profile {
 
 /** AWS's parser takes an unreadable file for an empty one, which would select another identity. Such a file is an error if `isStrict`. */
 export async function readProfile(env: StoreOptions["env"], isStrict = true): Promise<Profile> {
+  // Without either variable, AWS's code looks the user up, and throws if there is no entry, as in a minimal container.
+  if (!process.env["HOME"]) process.env["USERPROFILE"] ||= devNull;
   const home = readVariable(env, "HOME") ?? readVariable(env, "USERPROFILE");
   const locate = async (variable: string, name: string): Promise<string> => {
     const given = readVariable(env, variable);
@@ -35,7 +37,7 @@ export async function readProfile(env: StoreOptions["env"], isStrict = true): Pr
   const configFilepath = await locate("AWS_CONFIG_FILE", "config");
   const profile = readVariable(env, "AWS_PROFILE") ?? "default";
   const init = { profile, filepath, configFilepath, ignoreCache: true } as const;
-  const all = filepath === devNull && configFilepath === devNull ? {} : await parseKnownFiles(init);
+  const all = await parseKnownFiles(init);
   const chain: Settings[] = [];
   for (let next = all[profile]; next && !chain.includes(next); next = all[next["source_profile"] ?? ""])
     chain.push(next);

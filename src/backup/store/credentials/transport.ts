@@ -37,8 +37,10 @@ export function guarded(name: string, { ca, proxyEnv }: BucketAddress, call: Cal
       if (text === undefined) throw unexpected();
       skewMs = Date.parse(response.header("date") ?? "") - Date.now() || 0;
       failure = unexpected();
+      // The container provider refuses a time with an offset, such as +00:00.
+      const inUtc = text.replace(/(?<="Expiration":\s*")[^"]+/, (time) => new Date(time).toJSON());
       if (status === 200)
-        return { response: { statusCode: 200, headers: {}, body: Readable.from([Buffer.from(text)]) } };
+        return { response: { statusCode: 200, headers: {}, body: Readable.from([Buffer.from(inUtc)]) } };
       // The path of an ECS task's URL is a secret too.
       const tokens = Object.entries(headers).flatMap(([key, value]) => (/authorization|token/i.test(key) ? value : []));
       const inBody = String(blocks[0]).match(/(?<=Token=|(Token|Secret)":")[^&"]+/g) ?? [];
