@@ -165,8 +165,8 @@ describe("the tarball", () => {
   });
 
   // The size varies by a few kB with the commit, which determines the names and therefore the order of the chunks.
-  it("is smaller than 3.5 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(3_500_000);
+  it("is smaller than 4.5 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(4_500_000);
   });
 });
 

@@ -61,7 +61,7 @@ export function guarded(name: string, { ca, proxyEnv }: BucketAddress, call: Cal
       send(request).catch((error: unknown) => Promise.reject((failure = error)));
     const { accessKeyId, secretAccessKey, sessionToken, expiration } = await call({ handle }, signal).catch(
       (error: unknown) => {
-        throw failure ?? describe(error);
+        throw describe(failure ?? error);
       },
     );
     const lifetimeMs = Number(expiration ?? Number.POSITIVE_INFINITY) - Date.now() - skewMs;
