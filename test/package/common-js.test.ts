@@ -169,5 +169,7 @@ it("the library uses isError, because instanceof Error is false for Node's error
   const folder = join(root, "dist/lib");
   const modules = readdirSync(folder).filter((name) => name.endsWith(".js"));
   const code = modules.map((name) => readFileSync(join(folder, name), "utf8")).join("\n");
-  expect(code.match(/\S+ instanceof Error\b/g)).toEqual(["value instanceof Error"]);
+  // esbuild starts each module with its path.
+  const own = code.split(/^\/\/ (?=\S+$)/m).filter((module) => !/^\S*node_modules\/@(aws-sdk|smithy)\//.test(module));
+  expect(own.join("").match(/\S+ instanceof Error\b/g)).toEqual(["value instanceof Error"]);
 });

@@ -27,7 +27,7 @@ export function guarded(name: string, { ca, proxyEnv }: BucketAddress, call: Cal
     const send: Handler["handle"] = async ({ method, protocol, hostname, port, path, query, headers, body = "" }) => {
       const url = new URL(`${protocol}//${hostname}${port ? `:${port}` : ""}${path}`);
       url.search = String(new URLSearchParams(query as Record<string, string>));
-      const blocks = body.length === 0 ? [] : [Buffer.from(body)];
+      const blocks = body.length === 0 ? [] : [Buffer.from(typeof body === "string" ? body : new Uint8Array(body))];
       const request = { method, url, headers: { ...headers, connection: "close" }, blocks };
       const response = await new HttpConnections(url, ca, defaultStallMs, findProxy(url, proxyEnv)).exchange(
         request,
