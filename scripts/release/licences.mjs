@@ -4,7 +4,12 @@ import { join } from "node:path";
 
 const named = /^(?:licen[cs]e|copying|notice)(?:[.-][\w.-]+)?$/i;
 /** Licence files for packages that ship without one, keyed by package name prefix. */
-const texts = { "@bufbuild/protobuf": "protobuf.txt", "@humanwhocodes/momoa": "momoa.txt", "@oven/bun-": "bun.txt" };
+const texts = {
+  "@aws-sdk/": "aws-sdk.txt",
+  "@bufbuild/protobuf": "protobuf.txt",
+  "@humanwhocodes/momoa": "momoa.txt",
+  "@oven/bun-": "bun.txt",
+};
 
 /** Returns the concatenated licences of the packages in `folders`. Throws if a package has no licence text. */
 export function collectLicences(folders) {
