@@ -384,7 +384,7 @@ describe("snapshot agent --once with a URL", () => {
     service.fault = (response, respond) => (proxy.requests.length === 0 ? respond() : response.writeHead(503).end());
     proxy.inject(s3Error(400, "ExpiredToken"));
     expect((await onceAt(s3.url("role"), agentFlags(), { ...proxy.env, ...service.env })).events).toMatchObject([
-      { msg: "credentials not refreshed", error: expect.stringContaining("HTTP 503") },
+      { msg: "credentials not refreshed", error: expect.stringContaining("no IMDSv2 token") },
       { msg: "snapshot saved" },
     ]);
   });

@@ -74,7 +74,7 @@ describe("a chain", () => {
       proxy.inject(s3Error(400, "ExpiredToken"), /^PUT /);
       await write(member);
       const problem = {
-        message: expect.stringMatching(/HTTP 503; expiry of/),
+        message: expect.stringMatching(/no IMDSv2 token .*; expiry of/),
         resolved: false,
         cause: BackupCause.CREDENTIALS,
       };
