@@ -52,7 +52,10 @@ const quickOnBoth = [
 const quickOnLitecd = [
   take("end-to-end sim/smoke http2 lint"),
   take("calls parts slow-readers", "test/serving/grpc"),
-  take("raft raft-log sqlite watch peer/codec peer/peer-server peer/send-queue", "test/server"),
+  take(
+    "raft raft-log sqlite/bulk-insert sqlite/copy-rows sqlite/database sqlite/disk-errors sqlite/driver watch peer/codec peer/peer-server peer/send-queue",
+    "test/server",
+  ),
   take(
     "auth/auth-store kv/compaction-step checks/consistency file/durability checks/hash kv/key-value-codec lease state-machine membership-commands file/power-loss kv/range file/restore kv/txn kv/writes",
     "test/server/state",

@@ -133,7 +133,7 @@ it.skipIf(!hasS3Server())(
     const load = new Load(client);
     onTestFinished(() => load.stop());
     const safeRevision = async (): Promise<number> =>
-      Number((await patient.raw.backup!.backupStatus({})).state?.safeRevision);
+      Number((await patient.raw.backup.backupStatus({})).state?.safeRevision);
     const untilSafe = async (): Promise<void> => {
       const revision = load.acknowledged.at(-1)?.revision ?? 1;
       await vi.waitFor(async () => expect(await safeRevision()).toBeGreaterThanOrEqual(revision), polling);
@@ -169,7 +169,7 @@ it.skipIf(!hasS3Server())(
     // The store is still retrying. That is no recovery.
     await vi.waitFor(
       async () => {
-        const { lastError, failing } = (await patient.raw.backup!.backupStatus({})).state!;
+        const { lastError, failing } = (await patient.raw.backup.backupStatus({})).state!;
         expect([lastError === "", failing]).toEqual([false, true]);
       },
       { timeout: 10_000 },

@@ -36,7 +36,10 @@ it("the Compose file conforms to the compose schema", async () => {
     isLegacyKeyword(key, value) ? undefined : value,
   ) as object;
   const validator = new Ajv2019({ strict: false, logger: false }).compile(schema);
-  validator(parse(await read("compose/compose.yml"), { merge: true }));
+  // The schema is older than the project's `name`.
+  const { name, ...file } = parse(await read("compose/compose.yml"), { merge: true });
+  expect(name).toBe("litecd-cluster");
+  validator(file);
   expect(validator.errors).toBe(null);
 });
 

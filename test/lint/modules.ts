@@ -383,7 +383,12 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
   jose: ["src/server/api/auth/jwt-tokens.ts"],
-  "js-yaml": ["src/admin/config/formats/yaml.ts", "src/admin/values/syntax.ts", "src/server/config/"],
+  "js-yaml": [
+    "src/admin/config/formats/yaml.ts",
+    "src/admin/values/syntax.ts",
+    "src/base/text/yaml-brackets.ts",
+    "src/server/config/",
+  ],
   "prom-client": ["src/serving/metrics/prometheus-text.ts"],
   "reflect-metadata": ["src/certificates/issue.ts"],
   "string-width": ["src/cli/terminal/display-width.ts"],

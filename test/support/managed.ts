@@ -5,13 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Bundle } from "../../src/certificates/bundle.js";
 import { createKey, publicKeyOf } from "../../src/certificates/issue.js";
-import { createClient, type EtcdClient, type RawTrust } from "../../src/client/index.js";
+import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { freePorts } from "./free-ports.js";
 import { litecd, type Program, type Running, readiness, run } from "./member.js";
 
 /** A client whose type includes the Trust service. */
-export type ManagedClient = EtcdClient & { readonly raw: { readonly trust: RawTrust } };
-
 export class ManagedMember {
   /** The program that the next start runs. */
   program: Program = litecd;
@@ -170,10 +168,10 @@ export class ManagedCluster implements AsyncDisposable {
   connect(
     { ca, cert, key }: Omit<Bundle, "endpoints"> = this.admin,
     members = this.members.filter((each) => each.isRunning),
-  ): ManagedClient {
+  ): EtcdClient {
     const client = createClient({ endpoints: members.map(({ clientUrl }) => clientUrl), tls: { ca, cert, key } });
     this.#clients.push(client);
-    return client as ManagedClient;
+    return client;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -184,7 +182,7 @@ export class ManagedCluster implements AsyncDisposable {
 }
 
 /** Issues a client certificate through the Trust service. An empty `user` gives a certificate without a common name. */
-export async function issue(root: ManagedClient, user: string, ttlSeconds = 0n) {
+export async function issue(root: EtcdClient, user: string, ttlSeconds = 0n) {
   const key = createKey();
   const { certificate, ca, info } = await root.raw.trust.certificateIssue(
     {

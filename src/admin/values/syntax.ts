@@ -1,5 +1,6 @@
 /** Detects whether a value is JSON or YAML, and checks the syntax of an edited value. */
 import { errorMessage } from "../../base/error-values.js";
+import { withLooseBrackets } from "../../base/text/yaml-brackets.js";
 
 export type Syntax = "JSON" | "YAML";
 
@@ -22,12 +23,17 @@ export async function syntaxProblem(syntax: Syntax, text: string): Promise<strin
 
 /** Returns the documents, or the first error. Any tag is accepted, because the value belongs to another program. */
 async function parseYaml(text: string): Promise<readonly unknown[] | string> {
-  const { FAILSAFE_SCHEMA, loadAll, mapTag, seqTag, strTag, YAMLException } = await import("js-yaml");
-  const anyTags = [strTag, seqTag, mapTag].map((tag) => ({ ...tag, tagName: "", matchByTagPrefix: true }));
+  const yaml = await import("js-yaml");
+  const anyTags = [yaml.strTag, yaml.seqTag, yaml.mapTag].map((tag) => ({
+    ...tag,
+    tagName: "",
+    matchByTagPrefix: true,
+  }));
+  const schema = yaml.FAILSAFE_SCHEMA.withTags(anyTags);
   try {
-    return loadAll(text, { schema: FAILSAFE_SCHEMA.withTags(anyTags) });
+    return withLooseBrackets(yaml, text, (source) => yaml.loadAll(source, { schema }));
   } catch (error) {
-    if (!(error instanceof YAMLException)) throw error;
+    if (!(error instanceof yaml.YAMLException)) throw error;
     return error.mark ? `${error.reason} at line ${error.mark.line + 1}` : error.reason;
   }
 }

@@ -4,6 +4,7 @@ import type * as Yaml from "js-yaml";
 import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { closestMatch } from "../../base/text/did-you-mean.js";
+import { withLooseBrackets } from "../../base/text/yaml-brackets.js";
 import type { ConfigWarning } from "./config.js";
 import { formatAsWritten, formatQuoted, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";
@@ -93,7 +94,9 @@ function parseDocument(content: string): unknown {
       implicit: true,
       identify: () => false,
       resolve: (source, ...rest) => {
-        const value = source.includes(":") ? yaml.NOT_RESOLVED : tag.resolve(source, ...rest);
+        // YAML 1.1 has no `1e9`, but Go reads it as a number.
+        const reader = tag === yaml.floatYaml11Tag && /e/i.test(source) ? yaml.floatCoreTag : tag;
+        const value = source.includes(":") ? yaml.NOT_RESOLVED : reader.resolve(source, ...rest);
         return typeof value === "symbol" ? yaml.NOT_RESOLVED : new Unquoted(value, source);
       },
     });
@@ -107,7 +110,9 @@ function parseDocument(content: string): unknown {
   });
   const scalars = [yaml.boolYaml11Tag, yaml.intYaml11Tag, yaml.floatYaml11Tag].map(withSource);
   const schema = yaml.FAILSAFE_SCHEMA.withTags(yaml.nullYaml11Tag, scalars, pairs);
-  const [root, ...others] = yaml.loadAll(content.replace(lineBreaks, "\n"), { schema, maxAliases: 100 });
+  const [root, ...others] = withLooseBrackets(yaml, content.replace(lineBreaks, "\n"), (text) =>
+    yaml.loadAll(text, { schema, maxAliases: 100 }),
+  );
   if (others.length > 0) throw new Error("it contains multiple documents");
   return root;
 }

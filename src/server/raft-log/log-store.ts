@@ -69,7 +69,7 @@ export interface LogStoreOptions {
    * If true, `write` does not fsync, and the caller must call {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs.
    */
   readonly defersSync?: boolean | undefined;
-  /** If true, raft.db has small pages until the store is closed. Worthwhile only for a running member. */
+  /** If true, raft.db gets small pages. Worthwhile only for a running member. */
   readonly smallPages?: boolean | undefined;
   /** Limits the data in `initial.entries`, which may then be only the start of the log. The caller gets the rest with `read`. */
   readonly loadedBytesMax?: number | undefined;

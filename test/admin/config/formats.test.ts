@@ -67,6 +67,11 @@ describe("the mapping", () => {
     ],
     ["yaml", "007: a\nnull: b\n__proto__/x: c", { "007": "a", null: "b", "__proto__/x": "c" }],
     ["yaml", "a: [007, no, ~, '1', !!str 2, [], {}]", { a: '["007","no",null,"1","2",[],{}]' }],
+    [
+      "yaml",
+      "a: [\n  1,\n]\nb: |\n  [\n   ]\n  }\nc:\n  d: {\n    e: 'x\n    ]'\n  }\nf: >\n  x\n  ]",
+      { a: "[1]", b: "[\n ]\n}\n", "c/d/e": "x ]", f: "x ]\n" },
+    ],
     ["yaml", "a: {}\nb: []\nc: ''", { b: "[]", c: "" }],
     ["yaml", "a: 1\na/b: 2\nc: {'': 3}", { a: "1", "a/b": "2", "c/": "3" }],
     ["yaml", "---\na: !!binary |\n  aG\n  k=\nb: {$base64: aGk=}\n---\n", { a: "hi", b: "hi" }],

@@ -22,7 +22,7 @@ describe("a text file", () => {
   it("is decoded as UTF-8 if it has no BOM", () => {
     expect(decodeText(Buffer.from(text))).toBe(text);
     expect(decodeText(new Uint8Array())).toBe("");
-    expect(decodeText(Uint8Array.of(0xff, 0x41))).toBe("\uFFFDA");
+    expect(() => decodeText(Uint8Array.of(0xff, 0x41))).toThrow();
   });
 });
 

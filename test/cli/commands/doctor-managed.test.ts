@@ -1,4 +1,5 @@
 /** Tests `doctor` and the certificate metrics on a cluster created with `litecd init`. */
+
 import { writeFileSync } from "node:fs";
 import { createConnection } from "node:net";
 import { join } from "node:path";
@@ -7,9 +8,10 @@ import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
 import type { Bundle } from "../../../src/certificates/bundle.js";
+import type { EtcdClient } from "../../../src/client/index.js";
 import { ClusterMonitor } from "../../../src/console/host/handlers/cluster-monitor.js";
 import { parseScrape } from "../../server/metrics/scrape.js";
-import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
+import { issue, ManagedCluster } from "../../support/managed.js";
 import { litectl } from "../captured.js";
 
 interface Report {
@@ -18,7 +20,7 @@ interface Report {
 }
 
 let cluster: ManagedCluster;
-let root: ManagedClient;
+let root: EtcdClient;
 
 beforeAll(async () => {
   cluster = await ManagedCluster.start(3, ["--unsafe-no-fsync", "--cert-validity=1h"]);

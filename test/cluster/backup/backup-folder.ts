@@ -86,7 +86,7 @@ export class BackupFolder {
 
 export async function backupState(member: Member, check = false): Promise<BackupState> {
   await using client = createClient({ endpoints: member.endpoint });
-  return (await client.raw.backup!.backupStatus({ check })).state!;
+  return (await client.raw.backup.backupStatus({ check })).state!;
 }
 
 /** Waits until everything that the cluster has applied can be restored. */

@@ -1,4 +1,5 @@
 /** The certificates of a managed cluster: who may issue them, revocation, member identity and CA rotation. */
+
 import { readFileSync } from "node:fs";
 import { mkdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,6 +14,7 @@ import {
   publicKeyOf,
   validFor,
 } from "../../../src/certificates/issue.js";
+import type { EtcdClient } from "../../../src/client/index.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { memberIdOf } from "../../../src/server/managed/files.js";
@@ -20,10 +22,10 @@ import { openConnection, parsePeerUrl, sendPeerRequest } from "../../../src/serv
 import { helloHeaders } from "../../../src/server/peer/handshake.js";
 import { Credentials } from "../../../src/serving/tls/certificate-reload.js";
 import { TlsDialer } from "../../../src/serving/tls/dialer.js";
-import { issue, type ManagedClient, ManagedCluster, type ManagedMember } from "../../support/managed.js";
+import { issue, ManagedCluster, type ManagedMember } from "../../support/managed.js";
 
 let cluster: ManagedCluster;
-let root: ManagedClient;
+let root: EtcdClient;
 beforeAll(async () => {
   cluster = await ManagedCluster.start(3);
   root = cluster.connect();

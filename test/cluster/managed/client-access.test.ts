@@ -1,12 +1,14 @@
 /** Clients without a certificate: `--password-auth` and `--insecure-plaintext` of `litecd init` and `litecd join`. */
+
 import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
+import type { EtcdClient } from "../../../src/client/index.js";
 import { type ClientOptions, createClient } from "../../../src/client/index.js";
 import { serviceMethods } from "../../../src/server/api/service-methods.js";
-import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
+import { issue, ManagedCluster } from "../../support/managed.js";
 import { litectl } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 
@@ -14,18 +16,18 @@ const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout;
 const etcdctl = (...args: string[]): Promise<string> => run(join(realEtcdDirectory, "etcdctl"), ...args);
 
-function connect(endpoints: string, options: Omit<ClientOptions, "endpoints"> = {}): ManagedClient {
-  return createClient({ endpoints, timeoutMs: 5000, ...options }) as ManagedClient;
+function connect(endpoints: string, options: Omit<ClientOptions, "endpoints"> = {}): EtcdClient {
+  return createClient({ endpoints, timeoutMs: 5000, ...options });
 }
 
-async function addUser(root: ManagedClient): Promise<void> {
+async function addUser(root: EtcdClient): Promise<void> {
   await root.auth.roles.add("web");
   await root.auth.roles.grant("web", { kind: "readwrite", range: { prefix: "web/" } });
   await root.auth.users.add("web", { password: "secret" });
   await root.auth.users.grant("web", "web");
 }
 
-async function urlsFor({ cluster }: ManagedClient): Promise<string[]> {
+async function urlsFor({ cluster }: EtcdClient): Promise<string[]> {
   return (await cluster.members()).flatMap(({ clientUrls }) => clientUrls);
 }
 

@@ -8,14 +8,15 @@ import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/e
 import { type Credentials, issueOffline, readAccountId } from "../../../src/admin/credentials/client-certificates.js";
 import { caFilePath, currentCa, readCaFile } from "../../../src/certificates/ca-file.js";
 import { createClientPair, dayMs, validFor } from "../../../src/certificates/issue.js";
+import type { EtcdClient } from "../../../src/client/index.js";
 import { normalizeSerial } from "../../../src/server/managed/trust-document.js";
-import { issue, type ManagedClient, ManagedCluster, type ManagedMember } from "../../support/managed.js";
+import { issue, ManagedCluster, type ManagedMember } from "../../support/managed.js";
 import { litecd } from "../../support/member.js";
 import { buildReleasedVersion, hasReleasedCommits, previousCommit } from "../released-version.js";
 
 const flags = ["--unsafe-no-fsync"];
 
-async function addUser({ auth }: ManagedClient, name: string): Promise<void> {
+async function addUser({ auth }: EtcdClient, name: string): Promise<void> {
   await auth.users.add(name, { noPassword: true });
   await auth.users.grant(name, ["root"]);
 }
@@ -129,7 +130,7 @@ describe("a certificate from before its user's deletion", () => {
       for (const member of cluster.members) member.program = released;
       await cluster.init(first);
       await cluster.join(second).logged();
-      const restart = async (member: ManagedMember, program: ManagedMember["program"]): Promise<ManagedClient> => {
+      const restart = async (member: ManagedMember, program: ManagedMember["program"]): Promise<EtcdClient> => {
         await member.stop("SIGTERM");
         member.program = program;
         await cluster.join(member).logged();

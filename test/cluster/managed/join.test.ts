@@ -14,7 +14,7 @@ import { joinProtocol } from "../../../src/server/managed/join-protocol.js";
 import { requestJoin } from "../../../src/server/managed/join-request.js";
 import { type JoinToken, parseToken } from "../../../src/server/managed/join-token.js";
 import { freePorts } from "../../support/free-ports.js";
-import { type ManagedClient, ManagedCluster, type ManagedMember } from "../../support/managed.js";
+import { ManagedCluster, type ManagedMember } from "../../support/managed.js";
 
 const voters = async (root: EtcdClient) =>
   (await root.cluster.members())
@@ -33,7 +33,7 @@ function ask(address: string, { id: tokenId, secret, caDigest }: JoinToken, chan
 
 describe("a request to join", () => {
   let cluster: ManagedCluster;
-  let root: ManagedClient;
+  let root: EtcdClient;
   let token: JoinToken;
   let address: string;
   beforeAll(async () => {

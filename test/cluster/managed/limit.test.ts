@@ -1,12 +1,14 @@
 /** A managed cluster that has issued as many certificates as it can record. */
+
 import { writeFile } from "node:fs/promises";
 import { expect, it, vi } from "vitest";
-import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
+import type { EtcdClient } from "../../../src/client/index.js";
+import { issue, ManagedCluster } from "../../support/managed.js";
 
 /** A record contains its user's name, so a few long names fill the space. Each user fills what the one before has left. */
 const users = [60_000, 3000, 600, 1].map((length) => "u".repeat(length));
 
-async function issueUntilRefused(root: ManagedClient, user: string): Promise<void> {
+async function issueUntilRefused(root: EtcdClient, user: string): Promise<void> {
   for (let count = 0; count < 20; count++) await issue(root, user);
 }
 

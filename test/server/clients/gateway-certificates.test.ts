@@ -40,7 +40,7 @@ it.each([
   expect(response.resume().statusCode).toBe(secondStatus);
 
   await using client = createClient({ endpoints: url, tls });
-  const { clients = [] } = (await client.raw.clients?.clientLoad({})) ?? {};
+  const { clients } = await client.raw.clients.clientLoad({});
   expect(clients.filter(({ userAgent }) => !userAgent.includes("litecd"))).toMatchObject([
     { user, userAgent: "script", connections: 2, total: { calls: 2, connects: 2 } },
   ]);

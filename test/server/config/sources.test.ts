@@ -182,7 +182,7 @@ discovery-config:
     const content = "name: a\nnonsense: 1\nname: b\npeer-transport-security: {nothing: 1}";
     expect(configOf("--config-file c.yaml", file(content)).name).toBe("b");
     expect(warningsOf("--config-file c.yaml", file(content))).toEqual([
-      "duplicate key in the config file: Map keys must be unique at line 3, column 1",
+      "duplicate key in the config file: name",
       "unrecognized key in the config file: nonsense",
       "unrecognized key in the config file: peer-transport-security.nothing",
     ]);
@@ -217,7 +217,7 @@ discovery-config:
   it("causes exit code 1 if it is invalid YAML or missing", () => {
     expect(errorOf("--config-file c.yaml", file("a: [1"))).toMatch(/^1 failed to read the config file: /);
     expect(errorOf("--config-file c.yaml", file("name: !secret x"))).toMatch(
-      /^1 failed to read the config file: Unresolved tag/,
+      /^1 failed to read the config file: unknown scalar tag/,
     );
     expect(errorOf("--config-file nowhere")).toBe(
       "1 failed to read the config file: open nowhere: no such file or directory",

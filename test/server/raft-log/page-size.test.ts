@@ -1,4 +1,4 @@
-/** raft.db has small pages while a member runs, and the standard page size once the log is closed. */
+/** A running member gives raft.db small pages, if the conversion is cheap and safe. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -46,12 +46,12 @@ function entries(first: number, count: number, bytes = 250): readonly Entry[] {
   });
 }
 
-/** Leaves a closed log with these entries. */
+/** Leaves a closed log with these entries and standard pages, as an offline command writes it. */
 function stopWith(written: readonly Entry[]): void {
-  const { store } = start();
-  store.write({ ...empty, entries: written });
-  store.sync();
+  const store = openLogStore({ dir, bootstrap });
+  store.append({ ...empty, entries: written });
   store.close();
+  expect(storedPageBytes()).toBe(4096);
 }
 
 /** Returns the page size in the header of a closed raft.db. */
@@ -65,7 +65,7 @@ function reportFreeBytes(bytes: number): void {
 }
 
 describe("the page size of raft.db", () => {
-  it("is small while the log is open, and standard after each close", () => {
+  it("is small from the first start", () => {
     for (const count of [0, 100, 200]) {
       const { store, database } = start();
       expect(store.initial.entries).toEqual(entries(1, count));
@@ -73,24 +73,14 @@ describe("the page size of raft.db", () => {
       store.write({ ...empty, entries: entries(count + 1, 100) });
       store.sync();
       store.close();
-      expect(storedPageBytes()).toBe(4096);
+      expect(storedPageBytes()).toBe(2048);
       expect(fs.readdirSync(dir).toSorted()).toEqual(["raft.db", "raft.sentinel"]);
     }
   });
 
-  it("is restored when an offline command closes the log of a killed member", () => {
-    start().store.append({ ...empty, entries: entries(1, 100) });
-    fs.cpSync(dir, join(root, "killed"), { recursive: true });
-    dir = join(root, "killed");
-    expect(storedPageBytes()).toBe(2048);
-    openLogStore({ dir }).close();
-    expect(storedPageBytes()).toBe(4096);
-    expect(start().store.initial.entries).toEqual(entries(1, 100));
-  });
-
   it("changes without releasing the directory lock", () => {
     stopWith(entries(1, 100));
-    start();
+    expect(start().database.pragma("page_size")).toBe(2048);
     expect(() => openLogDatabase({ dir })).toThrow("is in use by another litecd process");
   });
 
@@ -100,11 +90,10 @@ describe("the page size of raft.db", () => {
   });
 
   it("stays as it is if the disk is nearly full", () => {
-    const { store } = start();
-    store.append({ ...empty, entries: entries(1, 100) });
+    stopWith(entries(1, 100));
     reportFreeBytes(50_000);
-    store.close();
-    expect(storedPageBytes()).toBe(2048);
-    expect(start().store.initial.entries).toEqual(entries(1, 100));
+    const { store, database } = start();
+    expect(database.pragma("page_size")).toBe(4096);
+    expect(store.initial.entries).toEqual(entries(1, 100));
   });
 });

@@ -3,6 +3,7 @@
  */
 import * as yaml from "js-yaml";
 import { keyBytes, keyText } from "../../../base/keys/keys.js";
+import { withLooseBrackets } from "../../../base/text/yaml-brackets.js";
 import {
   type ConfigDocument,
   checkMap,
@@ -31,13 +32,8 @@ import { type ExportMap, type ExportValue, JsonNumber } from "../key-tree.js";
 const { EVENT_ID, SCALAR_STYLE } = yaml;
 
 export function read(text: string, { problems }: EntryList): readonly ConfigDocument[] {
-  return new Composer(text, problems).compose();
-}
-
-function parseEvents(text: string): readonly yaml.Event[] {
   try {
-    // This limit only protects the parser's stack. The mapping enforces the exact one.
-    return yaml.parseEvents(text, { maxDepth: 2 * limits.depth });
+    return withLooseBrackets(yaml, text, (source) => new Composer(source, problems)).compose();
   } catch (error) {
     if (!(error instanceof yaml.YAMLException)) throw error;
     const line = error.mark && error.mark.line + 1;
@@ -73,7 +69,8 @@ class Composer {
   constructor(text: string, problems: Problems) {
     this.text = text;
     this.problems = problems;
-    this.events = parseEvents(text);
+    // This limit only protects the parser's stack. The mapping enforces the exact one.
+    this.events = yaml.parseEvents(text, { maxDepth: 2 * limits.depth });
   }
 
   /** Returns the documents that are not empty. */
