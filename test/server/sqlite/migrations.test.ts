@@ -10,7 +10,7 @@ import { Database } from "../../../src/server/sqlite/database.js";
 import { upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
 import { receiveStateFile } from "../../../src/server/state/file/inspect-state-file.js";
-import { openState } from "../../../src/server/state/file/open-state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import { Archive } from "../../cluster/released/archives.js";
 import { inspectStateFile } from "../state/state-fixture.js";
@@ -137,7 +137,8 @@ describe("the data of the first release", () => {
     const log = openLogStore({ dir });
     const { identity, entries } = log.initial;
     const known = openState({ dir, file: "state-1.db", clusterId: identity.clusterId });
-    const again = openState({ dir, file: "state-2.db", clusterId: identity.clusterId, bootstrap: { kind: "join" } });
+    const bootstrap = stateBootstrapFromLog(log.initial)!;
+    const again = openState({ dir, file: "state-2.db", clusterId: identity.clusterId, bootstrap });
     again.apply(entries);
     expect(again.reader.hashKv(0)).toEqual(known.reader.hashKv(0));
     for (const opened of [known, again, log]) opened.close();
@@ -167,6 +168,6 @@ describe("the data of the first release", () => {
       why: expect.stringContaining("schema version 99"),
     });
     writeFileSync(path, damaged);
-    expect(receiveStateFile(path)).toEqual({ kind: "refused", why: "it is damaged or not a state file" });
+    expect(receiveStateFile(path)).toEqual({ kind: "refused", why: "it is inconsistent: its pages or indexes are corrupt" });
   });
 });
