@@ -31,7 +31,10 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
   // A service with keys in its variables may have no access to its home directory.
   const { init, chain } = await readProfile(env, false);
   const isOn = (setting: string): boolean => {
-    const inProfile = [chain[0]?.[setting] ?? "false", `${setting} of profile "${init.profile}"`] as const;
+    const inProfile = [
+      chain[0]?.[`s3.${setting}`] ?? chain[0]?.[setting] ?? "false",
+      `${setting} of profile "${init.profile}"`,
+    ] as const;
     const [value, source] = firstVariable(env, `AWS_${setting.toUpperCase()}`) ?? inProfile;
     if (/^false$/i.test(value)) return false;
     if (!/^true$/i.test(value)) throw new Error(`invalid ${source}: use true or false`);

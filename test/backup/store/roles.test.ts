@@ -1,6 +1,6 @@
 /** The credentials of IAM roles. Requests go only to services on loopback; the addresses at AWS are compared, and never contacted. */
 import { createHash } from "node:crypto";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { Socket } from "node:net";
 import { join } from "node:path";
@@ -15,6 +15,7 @@ import type { StoreOptions } from "../../../src/backup/store/types.js";
 import { startCredentialService } from "../../support/backup/credential-service.js";
 import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
 import { hasS3Server, type S3Server, startS3Server } from "../../support/backup/s3-server.js";
+import { markedEncodings } from "../../support/files/text-encodings.js";
 import { listenDuringTest } from "../../support/network/foreign-servers.js";
 import { isNightly } from "../../support/settings.js";
 import { concat, scratchDirectory, signal } from "./streams.js";
@@ -356,6 +357,28 @@ describe("a profile", () => {
     await expect(credentialsIn(env)).rejects.toThrow(/: its credential_process failed; run it to see why$/);
   });
 
+  it("kills a credential_process that hangs, and runs it again", { timeout: 60_000 }, async () => {
+    const output = fileWith('{"Version":1,"AccessKeyId":"process","SecretAccessKey":"hunter2"}');
+    const { env } = await setUpProfile(`credential_process=mkdir ${output}.ran && exec sleep 600 || cat ${output}`);
+    const source = await findCredentials({ env }, bucket);
+    await expect(source.get(false, signal)).rejects.toThrow("cannot get credentials");
+    expect(await vi.waitFor(() => source.get(false, signal), { timeout: 20_000 })).toMatchObject({
+      accessKeyId: "process",
+    });
+  });
+
+  it.each(markedEncodings)("is read from a file in %s", async (_, encode) => {
+    const { env } = await setUpProfile(`role_arn=${arn}\nsource_profile=base`);
+    const path = join(env.HOME, ".aws/config");
+    writeFileSync(path, encode(readFileSync(path, "utf8").replaceAll("\n", "\r\n")));
+    expect((await credentialsIn(env)).sessionToken).toBe("session-1");
+  });
+
+  it("does not assume a role at AWS if STS has another address", async () => {
+    const { env } = await setUpProfile(`role_arn=${arn}\nsource_profile=base\nignore_configured_endpoint_urls=true`);
+    await expect(findCredentials({ env }, bucket)).rejects.toThrow("would assume its role at AWS");
+  });
+
   it("is skipped if it is the default one and has no credentials", async () => {
     const { env, container } = await setUpProfile("region=eu-west-1");
     expect((await credentialsIn({ ...env, ...container })).accessKeyId).toBe("role-id");
@@ -364,6 +387,9 @@ describe("a profile", () => {
   it.each([
     [`role_arn=${arn}\naws_access_key_id=a\naws_secret_access_key=b`, "but no source_profile"],
     [`role_arn=${arn}\nsource_profile=base\nmfa_serial=1`, "needs MFA"],
+    [`role_arn=${arn}\nsource_profile=typo`, 'the source_profile "typo" does not exist'],
+    ["aws_session_token: hunter2==", /config: line 5 must have the form "\[name\]" or "key = value"$/],
+    ["[ other ]", "line 5 must have the form"],
     [`role_arn=${arn}\nweb_identity_token_file=TOKEN_FILE`, "needs AWS_ENDPOINT_URL_STS"],
   ])("is refused at startup with %j", async (settings, message) => {
     const { HOME } = (await setUpProfile(settings)).env;

@@ -187,6 +187,8 @@ describe("the address of a bucket", () => {
     expect((await find("s3://b", env)).url).toBe("https://b.s3-fips.dualstack.us-east-1.amazonaws.com");
     const overridden = { ...env, AWS_USE_FIPS_ENDPOINT: "false" };
     expect((await find("s3://b", overridden)).url).toBe("https://b.s3.dualstack.us-east-1.amazonaws.com");
+    writeFileSync(join(env.HOME, ".aws/config"), "[profile p]\ns3 =\n  use_dualstack_endpoint = true");
+    expect((await find("s3://b", env)).url).toBe("https://b.s3.dualstack.us-east-1.amazonaws.com");
   });
 
   it("is trusted only with the CA in AWS_CA_BUNDLE", async () => {

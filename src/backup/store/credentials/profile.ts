@@ -2,9 +2,10 @@
 import { readFile } from "node:fs/promises";
 import { devNull } from "node:os";
 import { join } from "node:path";
-import { parseKnownFiles } from "@smithy/core/config";
+import { externalDataInterceptor, parseKnownFiles } from "@smithy/core/config";
 import { errorCode } from "../../../base/error-values.js";
 import { systemErrorMessage } from "../../../base/go/system-errors.js";
+import { decodeText } from "../../../base/text/text-encoding.js";
 import type { StoreOptions } from "../types.js";
 import { readVariable } from "../variables.js";
 
@@ -26,7 +27,11 @@ export async function readProfile(env: StoreOptions["env"], isStrict = true): Pr
     const given = readVariable(env, variable);
     const path = home === undefined ? given : (given?.replace(/^~(?=\/)/, () => home) ?? join(home, ".aws", name));
     try {
-      return path === undefined ? devNull : await readFile(path).then(() => path);
+      if (path === undefined) return devNull;
+      const text = decodeText(await readFile(path));
+      if (isStrict) assertLines(text);
+      externalDataInterceptor.interceptFile(path, text);
+      return path;
     } catch (error) {
       const isOptional = given === undefined || name === "config";
       if (!isStrict || (isOptional && ["ENOENT", "ENOTDIR"].includes(errorCode(error)))) return devNull;
@@ -41,5 +46,14 @@ export async function readProfile(env: StoreOptions["env"], isStrict = true): Pr
   const chain: Settings[] = [];
   for (let next = all[profile]; next && !chain.includes(next); next = all[next["source_profile"] ?? ""])
     chain.push(next);
+  const source = chain.at(-1)?.["source_profile"];
+  if (isStrict && source !== undefined && all[source] === undefined)
+    throw new Error(`no S3 credentials: the source_profile "${source}" does not exist`);
   return { init, chain };
+}
+
+/** AWS's parser skips a line that it does not understand. */
+function assertLines(text: string): void {
+  const at = text.split("\n").findIndex((line) => !/^(\s|$|[#;]|\[\S(.*\S)?\]|[^:=\s]+\s*=)/.test(line));
+  if (at >= 0) throw new Error(`line ${at + 1} must have the form "[name]" or "key = value"`);
 }

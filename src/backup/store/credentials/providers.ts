@@ -1,10 +1,12 @@
 /** Chooses one of AWS's credential providers, in the same order as the AWS CLI, and refuses unsafe or incomplete settings at startup. */
+import { type ExecOptions, exec } from "node:child_process";
 import { readFile, stat } from "node:fs/promises";
 import { isIPv4 } from "node:net";
 import { state as nodeSupport } from "@aws-sdk/core/client";
 import { fromHttp } from "@aws-sdk/credential-provider-http";
 import { type FromIniInit, fromIni } from "@aws-sdk/credential-provider-ini";
 import { fromWebToken } from "@aws-sdk/credential-provider-web-identity";
+import { externalDataInterceptor } from "@smithy/core/config";
 import { fromInstanceMetadataSource } from "@smithy/credential-provider-imds";
 import { NodeHttpHandler } from "@smithy/node-http-handler";
 import { decodeText } from "../../../base/text/text-encoding.js";
@@ -14,11 +16,19 @@ import type { BucketAddress } from "../s3-address.js";
 import { assertRegion, parseEndpoint } from "../url.js";
 import { firstVariable, readVariable } from "../variables.js";
 import { type Profile, readProfile, type Settings } from "./profile.js";
-import { type Credentials, checkKeys, isHeaderValue, type Provider } from "./renewal.js";
+import { type Credentials, checkKeys, defaultTimeoutMs, isHeaderValue, type Provider } from "./renewal.js";
 import { guarded, type Handler } from "./transport.js";
 
 // The build bundles the locked versions, so the warning that later ones need a newer Node does not concern users.
 nodeSupport.warningEmitted = true;
+// A `credential_process` that hangs would block every later renewal.
+externalDataInterceptor.interceptToken(
+  "exec",
+  (command: string, options: ExecOptions, done: (...result: unknown[]) => void) =>
+    exec(command, { ...options, timeout: defaultTimeoutMs, killSignal: "SIGKILL" }, (error, stdout) =>
+      done(error, { stdout }),
+    ),
+);
 
 /** The store retries by itself. The defaults mode `auto` would query the metadata address. */
 const client = { maxAttempts: 1, defaultsMode: "standard" } as const;
@@ -119,6 +129,8 @@ async function findProfile(env: Settings, bucket: BucketAddress): Promise<Provid
 
 function checkRole(env: Settings, bucket: BucketAddress, profile: Profile): Profile {
   const refuse = (reason: string): Error => noCredentials(`profile "${profile.init.profile}" ${reason}`);
+  const ignoresEndpoints =
+    readVariable(env, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") ?? profile.chain[0]?.["ignore_configured_endpoint_urls"];
   for (const {
     role_arn,
     source_profile,
@@ -134,6 +146,8 @@ function checkRole(env: Settings, bucket: BucketAddress, profile: Profile): Prof
     if (source === "Ec2InstanceMetadata" && !hasMetadataAddress()) throw refuse(`uses the instance's role: ${onEc2}`);
     if (source === "EcsContainer") findAgentUrl(env);
     if (role_arn !== undefined) stsConfig(env, bucket);
+    if (role_arn !== undefined && ignoresEndpoints?.toLowerCase() === "true" && findSts(env, bucket) !== undefined)
+      throw refuse("would assume its role at AWS despite the STS address: unset AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
   }
   return profile;
 }

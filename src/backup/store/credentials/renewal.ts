@@ -44,7 +44,7 @@ export function checkKeys(find: (name: string) => readonly [string | undefined, 
   return { accessKeyId, secretAccessKey, sessionToken };
 }
 
-const defaultTimeoutMs = 10_000;
+export const defaultTimeoutMs = 10_000;
 /** While credentials are valid, this is the least time after a failed renewal, and between renewals that S3's rejections cause. */
 const pauseMs = 10_000;
 /** During an outage, EC2 serves expired credentials that S3 may still accept. */
