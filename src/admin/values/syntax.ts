@@ -24,12 +24,12 @@ export async function syntaxProblem(syntax: Syntax, text: string): Promise<strin
 /** Returns the documents, or the first error. Any tag is accepted, because the value belongs to another program. */
 async function parseYaml(text: string): Promise<readonly unknown[] | string> {
   const yaml = await import("js-yaml");
-  const anyTags = [yaml.strTag, yaml.seqTag, yaml.mapTag].map((tag) => ({
+  const anyTags = [yaml.strTag, yaml.seqTag, yaml.realMapTag].map((tag) => ({
     ...tag,
     tagName: "",
     matchByTagPrefix: true,
   }));
-  const schema = yaml.FAILSAFE_SCHEMA.withTags(anyTags);
+  const schema = yaml.CORE_SCHEMA.withTags(yaml.realMapTag, anyTags);
   try {
     return withLooseBrackets(yaml, text, (source) => yaml.loadAll(source, { schema }));
   } catch (error) {

@@ -1,23 +1,23 @@
 import type * as Yaml from "js-yaml";
 
+/** Each bracket takes another pass. This limit on their total length is reached after a few seconds. */
+const parsedLengthMax = 64 * 1024 * 1024;
+
 /**
  * Calls `parse`, and accepts a `]` or `}` that is indented like its key, as in etcd's sample config file. The YAML specification and js-yaml
- * require one more space, but most parsers do not. `parse` then gets the text with those spaces added, outside block scalars.
+ * require one more space, but most parsers do not. `parse` then gets the text with those spaces added.
  */
 export function withLooseBrackets<T>(yaml: typeof Yaml, text: string, parse: (text: string) => T): T {
-  try {
-    return parse(text);
-  } catch (error) {
-    if (!(error instanceof yaml.YAMLException) || error.reason !== "deficient indentation") throw error;
+  for (let source = text, parsedLength = 0; ; ) {
+    try {
+      return parse(source);
+    } catch (error) {
+      if (!(error instanceof yaml.YAMLException) || error.reason !== "deficient indentation") throw error;
+      const at = error.mark ? error.mark.position - error.mark.column : source.length;
+      parsedLength += at;
+      if (!/^[ \t]*[\]}]/.test(source.slice(at)) || parsedLength > parsedLengthMax)
+        throw new yaml.YAMLException("indent this line further, or close the quote or bracket above", error.mark);
+      source = `${source.slice(0, at)} ${source.slice(at)}`;
+    }
   }
-  const indented = text.replace(/^ *[\]}]/gm, " $&");
-  let [result, end] = ["", 0];
-  for (const event of yaml.parseEvents(indented, {})) {
-    if (event.type !== yaml.EVENT_ID.SCALAR) continue;
-    if (event.style !== yaml.SCALAR_STYLE.LITERAL_BLOCK && event.style !== yaml.SCALAR_STYLE.FOLDED_BLOCK) continue;
-    result += indented.slice(end, event.valueStart);
-    end = event.valueEnd;
-    result += indented.slice(event.valueStart, end).replace(/^ (?= *[\]}])/gm, "");
-  }
-  return parse(result + indented.slice(end));
 }

@@ -44,7 +44,8 @@ export function readConfigFile(content: string, settings: Settings): FileContent
 function readMapping(keys: Mapping, prefix: string, settings: Settings): readonly ConfigWarning[] {
   return Object.entries(keys).flatMap(([key, value]) => {
     const path = prefix + key;
-    // Keys are case-insensitive, as in Go.
+    // Keys are case-insensitive, as in Go, which applies them in sorted order.
+    if (Object.keys(keys).some((other) => other > key && other.toLowerCase() === key.toLowerCase())) return [];
     const position = classifyPath(path.toLowerCase());
     if (position === "section") return value === null ? [] : readMapping(mapping(value, path), `${path}.`, settings);
     const isSet = value !== null && value !== undefined;
@@ -117,12 +118,17 @@ function parseDocument(content: string): unknown {
   return root;
 }
 
-/** Resolves duplicate keys and merges (`<<`). */
+/** Resolves duplicate keys and merges (`<<`). As in etcd, a merge overrides the keys before it. */
 function toValue(node: unknown): unknown {
   if (!(node instanceof Pairs)) return Array.isArray(node) ? node.map(toValue) : node;
-  const merged = node.all.flatMap(([key, value]) => (key === "<<" ? [toValue(value)].flat().toReversed() : []));
-  const own = node.all.flatMap(([key, value]) => (key === "<<" ? [] : [[key, toValue(value)] as const]));
-  return Object.fromEntries([...merged.flatMap((one) => Object.entries(mapping(one, "a merge"))), ...own]);
+  const entries = node.all.flatMap(([key, value]): (readonly [string, unknown])[] => {
+    if (key !== "<<") return [[key, toValue(value)]];
+    return [toValue(value)]
+      .flat()
+      .toReversed()
+      .flatMap((one) => Object.entries(mapping(one, "a merge")));
+  });
+  return Object.fromEntries(entries);
 }
 
 /** Lists every key that is written. A merge is skipped: its keys are meant to be overridden. */
@@ -137,7 +143,7 @@ function listKeys(node: unknown, path: readonly string[]): readonly WrittenSetti
 function findDuplicates(node: unknown, prefix: string): readonly ConfigWarning[] {
   if (!(node instanceof Pairs)) return [];
   return node.all.flatMap(([key, value], at) => {
-    const isRepeated = node.all.findIndex(([other]) => other === key) < at;
+    const isRepeated = node.all.findIndex(([other]) => other.toLowerCase() === key.toLowerCase()) < at;
     const warning = { message: "duplicate key in the config file", fields: { key: prefix + key } };
     return [...(isRepeated ? [warning] : []), ...findDuplicates(value, `${prefix}${key}.`)];
   });

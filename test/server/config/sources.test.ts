@@ -178,6 +178,15 @@ discovery-config:
     });
   });
 
+  it.each([
+    ["x: &n {name: m}\nname: a\n<<: *n", "m"],
+    ["x: &n {name: m}\n<<: *n\nname: a", "a"],
+    ["name: a\nName: b", "a"],
+    ["Name: b\nname: a", "a"],
+  ])("resolves a repeated key as etcd does: %j", (content, name) => {
+    expect(configOf("--config-file c.yaml", file(content)).name).toBe(name);
+  });
+
   it("causes warnings for duplicate and unknown keys, and never has its password printed", () => {
     const content = "name: a\nnonsense: 1\nname: b\npeer-transport-security: {nothing: 1}";
     expect(configOf("--config-file c.yaml", file(content)).name).toBe("b");

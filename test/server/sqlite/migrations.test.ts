@@ -168,6 +168,9 @@ describe("the data of the first release", () => {
       why: expect.stringContaining("schema version 99"),
     });
     writeFileSync(path, damaged);
-    expect(receiveStateFile(path)).toEqual({ kind: "refused", why: "it is inconsistent: its pages or indexes are corrupt" });
+    expect(receiveStateFile(path)).toEqual({
+      kind: "refused",
+      why: "it is inconsistent: its pages or indexes are corrupt",
+    });
   });
 });

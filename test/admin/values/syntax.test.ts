@@ -1,0 +1,22 @@
+/** The syntax check of an edited value accepts any YAML that another program may read. */
+import { expect, it } from "vitest";
+import { detectSyntax, syntaxProblem } from "../../../src/admin/values/syntax.js";
+
+it.each([
+  "a: {{ x }}",
+  "? [a, b]\n: 1",
+  '1: a\n"1": b',
+  "a: !Ref b\nc: !If [d, {e: f}]\ng: !X {h: i}",
+  "a: [\n  1\n]",
+  "a: 1\n---\n- b",
+])("%j is valid YAML", async (text) => {
+  expect(await detectSyntax(text)).toBe("YAML");
+  expect(await syntaxProblem("YAML", text)).toBeUndefined();
+});
+
+it.each([
+  ['a: "x\nb: 1', "close the quote or bracket above at line 2"],
+  ["a: 1\na: 2", "duplicated mapping key at line 2"],
+])("%j is invalid YAML", async (text, problem) => {
+  expect(await syntaxProblem("YAML", text)).toContain(problem);
+});
