@@ -306,7 +306,7 @@ export interface RawBackup extends RawUnaries<typeof backup.BackupDefinition> {
 
 /**
  * The RPC of litecd's `Clients` service, which reports the load of each client. It requires the root role, but no quorum. On etcd and on
- * earlier litecd releases, it rejects with an UnsupportedError.
+ * litecd before 1.2.0, it rejects with an UnsupportedError.
  */
 export interface RawClients extends RawUnaries<typeof clients.ClientsDefinition> {
   /** Returns the clients of one member. Choose the member with the `endpoint` option. */

@@ -15,7 +15,7 @@ export function createMove({ replica, guard }: GuardedDependencies): MoveHandler
       await replica.linearizableRead(context);
       await guard.admin(context);
       if (compareVersions(replica.state.clusterVersion() ?? "0", "3.9.0") < 0)
-        throw new WireError({ code: Code.UNIMPLEMENTED, message: "a member runs an earlier release" });
+        throw new WireError({ code: Code.UNIMPLEMENTED, message: "a member runs a release before 1.2.0" });
       if (destination === "" || destination.length > destinationLengthMax)
         throw new WireError({
           code: Code.INVALID_ARGUMENT,

@@ -30,13 +30,13 @@ const deletedMax = 1000;
 const olderMembers = {
   code: Code.FAILED_PRECONDITION,
   message:
-    "cannot delete a user during an upgrade or downgrade, because an earlier release would let its certificates open a later user of " +
+    "cannot delete a user during an upgrade or downgrade, because litecd 1.1.0 would let its certificates open a later user of " +
     "that name: upgrade all members first, or cancel the downgrade; until then, 'litectl user revoke-role' removes the user's access",
 };
 const hasAdoptedCa = {
   code: Code.FAILED_PRECONDITION,
   message:
-    "an earlier release would lock out the clients of the adopted CA: leave that CA with 'litectl cert rotate-ca' first",
+    "litecd 1.1.0 would lock out the clients of the adopted CA: leave that CA with 'litectl cert rotate-ca' first",
 };
 
 export class Accounts implements AccountHooks {
