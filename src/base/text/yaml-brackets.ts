@@ -1,3 +1,4 @@
+/** Makes js-yaml accept closing brackets where people put them. */
 import type * as Yaml from "js-yaml";
 
 /** Each bracket takes another pass. This limit on their total length is reached after a few seconds. */
