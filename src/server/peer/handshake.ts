@@ -157,14 +157,8 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
         "members can be at most one version apart, so upgrade one version at a time",
     };
   }
-  if (compareVersions(/^\d+\.\d+/.exec(hello.serverVersion)?.[0] ?? "0", oldestPeerRelease) < 0) {
-    return {
-      kind: "protocol",
-      reason:
-        `the caller runs litecd ${hello.serverVersion}, which cannot share a cluster with ${litecdVersion}: ` +
-        "stop all members, and then start them all with the new release",
-    };
-  }
+  const tooOld = checkRelease(hello);
+  if (tooOld !== undefined) return tooOld;
   if (clusterId !== gate.clusterId) {
     const theirs = clusterId?.toString(16) ?? "none";
     return {
@@ -185,6 +179,17 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
     };
   }
   return checkOrigin(from, hello.origin, gate);
+}
+
+/** Both the caller and the receiver check this. An old member that still got heartbeats would hold its clients, and serve them nothing. */
+export function checkRelease({ serverVersion }: Hello): Refusal | undefined {
+  if (compareVersions(/^\d+\.\d+/.exec(serverVersion)?.[0] ?? "0", oldestPeerRelease) >= 0) return undefined;
+  return {
+    kind: "protocol",
+    reason:
+      `litecd ${serverVersion} cannot share a cluster with ${litecdVersion}: ` +
+      "stop all members, and then start them all with the new release",
+  };
 }
 
 /** Returns a refusal if the members belong to two clusters with the same ids. Their logs differ at equal indexes and terms. */

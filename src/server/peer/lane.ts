@@ -15,7 +15,7 @@ import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
 import { methods, openConnection, type PeerEndpoint } from "./client-connection.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
-import { type CallEnd, type PeerProcess, type Refusal, readHello, readProcess } from "./handshake.js";
+import { type CallEnd, checkRelease, type PeerProcess, type Refusal, readHello, readProcess } from "./handshake.js";
 import { hostNames } from "./host-names.js";
 import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 
@@ -239,7 +239,9 @@ export class Lane {
       const opened = await stream.call.opened;
       if (opened === "open") {
         // The check and its use are one synchronous step, so that the two lanes cannot accept different processes.
-        const refusal = events.refusal(readProcess(this.options.to, stream.call.responseHeaders), endpoint.url);
+        const headers = stream.call.responseHeaders;
+        const refusal =
+          checkRelease(readHello(headers)) ?? events.refusal(readProcess(this.options.to, headers), endpoint.url);
         if (refusal === undefined) return this.serve(stream);
         reason = refusal.reason;
         stream.call.cancel(reason);
