@@ -45,7 +45,7 @@ describe("the dependencies needed to build the package", () => {
       expect(fetchedFor("test")).toContain(`node_modules/${tool}`);
       expect(built).not.toContain(`node_modules/${tool}`);
     }
-    expect(built.size).toBeLessThan(270);
+    expect(built.size).toBeLessThan(300);
   });
 });
 

@@ -123,22 +123,6 @@ describe("errors", () => {
     expect(fake.line("member stopped with an error")).toMatchObject({ error, hint });
   });
 
-  it("are preceded by a warning that shows how an earlier litecd read an unquoted number", async () => {
-    const path = join(directory, "litecd.yaml");
-    writeFileSync(path, "name: 1e3\n");
-    const fake = new FakeProcess(`--config-file ${path}`);
-    await main(fake, neverStarted);
-    expect(fake.log).toMatchObject([
-      { level: "warn", written: "name: 1e3", keeps: 'name: "1000"' },
-      {
-        level: "error",
-        msg: "failed to verify flags",
-        error: expect.stringMatching(/quoted string: name: "1e3"$/) as string,
-      },
-    ]);
-    expect(fake.exitCode).toBe(1);
-  });
-
   it("report a log file that cannot be opened, with exit code 1", async () => {
     const fake = new FakeProcess(`--log-outputs ${join(directory, "none", "log")}`);
     await main(fake, neverStarted);

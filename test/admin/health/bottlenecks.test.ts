@@ -1,6 +1,7 @@
 /** The metrics of a stalled disk or of slow requests reach the console's samples and the findings of `doctor`. */
 import { expect, it, vi } from "vitest";
 import { Member } from "../../../proto/gen/etcd/rpc.js";
+import { ClientLoadResponse } from "../../../proto/gen/litecd/clients.js";
 import type { ConnectedCluster } from "../../../src/admin/connected-cluster.js";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
 import { findWithoutLogin } from "../../../src/admin/health/diagnosis-without-login.js";
@@ -13,7 +14,8 @@ vi.mock("../../../src/admin/members/http-pages.js", { spy: true });
 vi.mock("../../../src/admin/members/member-reachability.js", { spy: true });
 
 const cluster = {
-  client: { raw: {} },
+  client: { raw: { clients: { clientLoad: () => Promise.resolve(ClientLoadResponse.create()) } } },
+  at: () => ({}),
   endpoints: ["m1"],
   web: () => ({ url: "http://127.0.0.1:1" }),
   deadline: () => ({ timeoutMs: 1 }),

@@ -725,7 +725,7 @@ describe("the report", () => {
   it("blames a NOSPACE alarm on the quota only if the database is near it", () => {
     const errors = ["memberID:1 alarm:NOSPACE"];
     const helpAt = (dbSize: bigint) => diagnose(withStatus({ dbSize, errors })).findings[0]?.help;
-    expect(helpAt(40_000n)).toMatch(/^Check the free space on the disk/);
+    expect(helpAt(40_000n)).toBe("Run 'litectl alarm disarm'.");
     expect(helpAt(2_000_000_000n)).toContain("--quota-backend-bytes");
   });
 

@@ -23,7 +23,7 @@ it.skipIf(noSmallDisk !== undefined)("keeps the page size and all entries if the
     fs.rmSync(root, { recursive: true });
   });
   const options = { dir: join(root, "member"), bootstrap, smallPages: true };
-  const first = openLogStore(options);
+  const first = openLogStore({ ...options, smallPages: false });
   first.append({ ...empty, entries: entries.slice(0, -1) });
   first.close();
 

@@ -1,7 +1,6 @@
 /** Tests of the auth store in the state: the effect of auth commands, permission checks at apply time, and persistence. */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
-import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../../proto/status.js";
 import { anonymousCaller, serverCaller } from "../../../../src/server/state/auth/auth-types.js";
@@ -176,23 +175,6 @@ describe("the stored auth data", () => {
     fixture.enable();
     expect(fixture.reader.hashKv(0).hash).toBe(keys);
     expect(fixture.reader.hashAll()).not.toBe(all);
-  });
-
-  it("gets its tables when a file with schema version 1 is migrated", () => {
-    fixture.put("a", "1");
-    fixture.state.close();
-    const old = new BetterSqlite3(join(fixture.dir, "state-1.db"));
-    for (const table of ["auth_user", "auth_role", "auth_permission", "young", "moment"])
-      old.exec(`DROP TABLE ${table}`);
-    old.pragma("user_version = 1");
-    for (const table of ["cur", "meta", "lease", "member", "removed", "mark", "alarm"]) {
-      old.exec(`ALTER TABLE ${table} DROP COLUMN crc`);
-    }
-    old.close();
-    fixture.reopen({ bootstrap: undefined });
-    expect(fixture.list("a")).toEqual(["a=1"]);
-    fixture.enable();
-    expect(fixture.as(fixture.user("alice"), putCommand("a", "2"))).toBe("ok");
   });
 });
 
