@@ -105,7 +105,7 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/raft/read-index.ts",
-        find: "if (state.isAlone) confirmReads(state);",
+        find: "if (!state.isAlone) sendHeartbeats(state);",
         replace:
           "if (state.role === 'leader') { for (const read of reads.round.reads) completeRead(state, read, reads.round.index); reads.round = undefined; }",
       },

@@ -44,8 +44,10 @@ export function onReadReply(state: RaftState, message: Extract<Message, { kind: 
  * leader in one message.
  */
 export function flushReads(state: RaftState): void {
-  if (state.role === "leader") startRound(state);
-  else forwardReads(state);
+  if (state.role !== "leader") return forwardReads(state);
+  startRound(state);
+  // A sole voter needs no acknowledgements, but its round may wait for the commit index.
+  if (state.isAlone) confirmReads(state);
 }
 
 /**
@@ -54,7 +56,7 @@ export function flushReads(state: RaftState): void {
  */
 export function confirmReads(state: RaftState): void {
   const { round } = state.reads;
-  if (round === undefined) return;
+  if (round === undefined || round.index > state.log.commit) return;
   const reached = state.membership.voters.map((voter) =>
     voter === state.id ? round.number : (state.peers.get(voter)?.readRound ?? 0),
   );
@@ -95,10 +97,11 @@ function startRound(state: RaftState): void {
   const { reads } = state;
   if (reads.waiting.length === 0 || reads.round !== undefined || !state.committedInTerm) return;
   reads.roundCount += 1;
-  reads.round = { number: reads.roundCount, index: state.log.commit, reads: reads.waiting };
+  // A sole voter applies entries before it marks them as committed, so its own clients may have read any of them.
+  const index = state.isAlone ? state.log.lastIndex : state.log.commit;
+  reads.round = { number: reads.roundCount, index, reads: reads.waiting };
   reads.waiting = [];
-  if (state.isAlone) confirmReads(state);
-  else sendHeartbeats(state);
+  if (!state.isAlone) sendHeartbeats(state);
 }
 
 function forwardReads(state: RaftState): void {

@@ -1,6 +1,16 @@
 /** Tests linearizable reads (ReadIndex) on the leader and through a follower: thesis 6.4. */
 import { describe, expect, it } from "vitest";
-import { accepted, durable, elected, from, leading, stepAndTake, threeMembers, ticks } from "./support.js";
+import {
+  accepted,
+  durable,
+  elected,
+  from,
+  leading,
+  singleVoterLeader,
+  stepAndTake,
+  threeMembers,
+  ticks,
+} from "./support.js";
 
 const read = (requestId: number): { readonly kind: "read"; readonly requestId: number } => ({
   kind: "read",
@@ -76,6 +86,15 @@ describe("a leader", () => {
     ]);
     core.step(echo(3n, 1));
     expect(core.take()?.reads ?? []).toEqual([]);
+  });
+
+  it("that is the only voter includes the entries that it may have applied early in a forwarded read", () => {
+    const core = singleVoterLeader();
+    const write = stepAndTake(core, { kind: "propose", requestId: 1, data: Buffer.from("a") });
+    expect(core.committedOnceDurable(1)).toMatchObject([{ index: 2 }]);
+    core.step(from(2n, "readForward", { term: 1, boot: 4, requestId: 9 }));
+    expect(core.take()?.send ?? []).toEqual([]);
+    expect(stepAndTake(core, durable(write)).send).toMatchObject([{ kind: "readReply", requestId: 9, index: 2 }]);
   });
 
   it("confirms a forwarded read in the same way as a local one", () => {
