@@ -75,9 +75,7 @@ describe("the guard of an etcd cluster", () => {
       code: "TimedOut",
     });
     expect(held.signal.aborted).toBe(false);
-    await guard.waitForOutput(
-      `still renew 1 lease at the old cluster: ${held.lease.id.toString(16).padStart(16, "0")}`,
-    );
+    await guard.waitForOutput(`still renew 1 lease at the old cluster: ${held.lease.id.toString(16)}`);
     held.lease.release();
     await using _ = await lock(moving.destination.client, "job");
     await moving.source.cluster.member(1).stop();
