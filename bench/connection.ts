@@ -1,8 +1,9 @@
 /**
- * A minimal HTTP/2 connection for the load generator's gRPC calls. It reads and writes frames directly and checks only the status and
- * length of each response, which leaves the CPUs to the server under test.
+ * A minimal HTTP/2 connection for the load generator's gRPC calls. It reads and writes frames directly and by default checks only the
+ * status and length of each response, which leaves the CPUs to the server under test.
  */
 import { connect, type Socket } from "node:net";
+import { connect as connectTls, TLSSocket } from "node:tls";
 import { FrameReader, FrameWriter, readGoAway, readWindowUpdate } from "../src/http2/frames.js";
 import { HeaderDecoder } from "../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../src/http2/hpack/encoder.js";
@@ -28,6 +29,17 @@ export interface Call {
   readonly responseBytesMin: number;
   /** Whether the call creates a revision. */
   readonly writes: boolean;
+  /** Leaves the request stream open, as a watch does. */
+  readonly staysOpen?: boolean;
+  /** Receives each response message without its length prefix. An exception fails the connection. */
+  readonly onMessage?: (message: Buffer) => void;
+}
+
+/** A CA's certificate, and a client's certificate and key, in PEM. */
+export interface Credentials {
+  readonly ca: string;
+  readonly cert: string;
+  readonly key: string;
 }
 
 /** A call that returned status 0 and enough bytes. */
@@ -41,6 +53,8 @@ export interface CompletedCall {
 export interface ConnectionEvents {
   /** "host:port". */
   readonly endpoint: string;
+  /** Without credentials, the connection is plaintext. */
+  readonly credentials?: Credentials;
   readonly onResponse: (response: CompletedCall, connection: Connection) => void;
   /** Called on any failure, including a response that is too short. */
   readonly onFailure: (error: Error) => void;
@@ -48,6 +62,7 @@ export interface ConnectionEvents {
 
 interface OpenStream {
   readonly call: Omit<Call, "message">;
+  readonly messages: MessageReader | undefined;
   readonly dueMs: number;
   bytes: number;
   /** Bytes used of the stream's flow-control window. */
@@ -59,6 +74,34 @@ const halfWindowBytes = 2 ** 30;
 /** The writer keeps longer payloads by reference until they are sent. */
 const copiedBytesMax = 4_096;
 const headerBytesMax = 64 * 1024;
+const prefixBytes = 5;
+
+/** Splits the DATA of a stream into gRPC messages. Copies only a message that spans frames, and only once. */
+class MessageReader {
+  private readonly onMessage: (message: Buffer) => void;
+  private parts: Buffer[] = [];
+  private bytes = 0;
+  private wantedBytes = prefixBytes;
+
+  constructor(onMessage: (message: Buffer) => void) {
+    this.onMessage = onMessage;
+  }
+
+  push(payload: Buffer): void {
+    this.parts.push(payload);
+    this.bytes += payload.length;
+    if (this.bytes < this.wantedBytes) return;
+    let rest = this.parts.length === 1 ? payload : Buffer.concat(this.parts);
+    for (;;) {
+      this.wantedBytes = prefixBytes + (rest.length < prefixBytes ? 0 : rest.readUInt32BE(1));
+      if (rest.length < this.wantedBytes) break;
+      this.onMessage(rest.subarray(prefixBytes, this.wantedBytes));
+      rest = rest.subarray(this.wantedBytes);
+    }
+    this.parts = rest.length === 0 ? [] : [rest];
+    this.bytes = rest.length;
+  }
+}
 
 export class Connection {
   private readonly events: ConnectionEvents;
@@ -82,7 +125,12 @@ export class Connection {
   constructor(events: ConnectionEvents) {
     this.events = events;
     const [host = "", port] = events.endpoint.split(":");
-    this.socket = connect({ host, port: Number(port), noDelay: true });
+    const address = { host, port: Number(port) };
+    this.socket =
+      events.credentials === undefined
+        ? connect(address)
+        : connectTls({ ...address, ...events.credentials, ALPNProtocols: ["h2"] });
+    this.socket.setNoDelay();
     this.writer = new FrameWriter(this.socket, () => undefined);
     this.socket.on("data", (chunk: Buffer) => this.read(chunk));
   }
@@ -90,7 +138,7 @@ export class Connection {
   /** Sends the HTTP/2 preface and settings. Resolves when calls can be sent. */
   async handshake(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      this.socket.once("connect", resolve);
+      this.socket.once(this.socket instanceof TLSSocket ? "secureConnect" : "connect", resolve);
       this.socket.once("error", reject);
     });
     const { endpoint, onFailure } = this.events;
@@ -109,7 +157,7 @@ export class Connection {
 
   /** Sends a call. Latency is measured from the scheduled time `dueMs`. */
   send(call: Call, dueMs: number = performance.now()): void {
-    const { path, responseBytesMin, writes, message } = call;
+    const { path, responseBytesMin, writes, message, staysOpen = false, onMessage } = call;
     const { length } = message;
     if (length > windowBytesDefault)
       throw new Error(`a message of ${length} bytes exceeds the stream's flow-control window`);
@@ -120,11 +168,12 @@ export class Connection {
     this.sendWindowBytes -= length;
     this.streamId += 2;
     const { streamId } = this;
-    this.open.set(streamId, { call: { path, responseBytesMin, writes }, dueMs, bytes: 0, windowBytes: 0 });
+    const messages = onMessage === undefined ? undefined : new MessageReader(onMessage);
+    this.open.set(streamId, { call: { path, responseBytesMin, writes }, messages, dueMs, bytes: 0, windowBytes: 0 });
     this.writer.headers(streamId, this.encoder.encode(this.requestHeaders(path)), 0);
     const stable = length > copiedBytesMax ? Uint8Array.from(message) : message;
     for (let from = 0; from < length; from += framePayloadBytes) {
-      const flags = from + framePayloadBytes < length ? 0 : flag.endStream;
+      const flags = staysOpen || from + framePayloadBytes < length ? 0 : flag.endStream;
       this.writer.frame({ type: frameType.data, flags, streamId }, stable.subarray(from, from + framePayloadBytes));
     }
   }
@@ -137,7 +186,8 @@ export class Connection {
   private requestHeaders(path: string): readonly string[] {
     let head = this.heads.get(path);
     if (head === undefined) {
-      const names = [":method", "POST", ":scheme", "http", ":path", path, ":authority", this.events.endpoint];
+      const scheme = this.events.credentials === undefined ? "http" : "https";
+      const names = [":method", "POST", ":scheme", scheme, ":path", path, ":authority", this.events.endpoint];
       head = [...names, "content-type", "application/grpc", "te", "trailers"];
       this.heads.set(path, head);
     }
@@ -157,6 +207,7 @@ export class Connection {
     const { type, flags, streamId, payload } = frame;
     switch (type) {
       case frameType.data:
+        this.open.get(streamId)?.messages?.push(payload);
         return this.count(streamId, payload.length);
       case frameType.headers: {
         const fields = this.decoder.decode(payload);

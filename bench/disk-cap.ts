@@ -8,6 +8,8 @@ export interface Throttled {
   /** Returns the total number of bytes that the process has written. */
   readonly writtenBytes: () => number;
   readonly signal: (signal: "SIGSTOP" | "SIGCONT") => void;
+  /** Splits a longer pause by running the process for one poll, so that the members of a cluster can exchange heartbeats. */
+  readonly pauseMsMax?: number;
 }
 
 const pollMs = 5;
@@ -19,15 +21,17 @@ export async function withDiskCap<T>(target: Throttled, bytesPerSecond: number, 
   let last = { atMs: performance.now(), bytes: target.writtenBytes() };
   let budgetBytes = 0;
   let isPaused = false;
+  let ranAtMs = last.atMs;
   let timer: NodeJS.Timeout | undefined;
   const poll = (): void => {
     const now = { atMs: performance.now(), bytes: target.writtenBytes() };
     budgetBytes += ((now.atMs - last.atMs) / 1000) * bytesPerSecond - (now.bytes - last.bytes);
     budgetBytes = Math.min(budgetBytes, burstSeconds * bytesPerSecond);
     last = now;
-    const isOverBudget = budgetBytes < 0;
-    if (isOverBudget !== isPaused) target.signal(isOverBudget ? "SIGSTOP" : "SIGCONT");
-    isPaused = isOverBudget;
+    if (!isPaused) ranAtMs = now.atMs;
+    const mustPause = budgetBytes < 0 && now.atMs - ranAtMs < (target.pauseMsMax ?? Number.POSITIVE_INFINITY);
+    if (mustPause !== isPaused) target.signal(mustPause ? "SIGSTOP" : "SIGCONT");
+    isPaused = mustPause;
   };
   // Polling fails if the process has exited.
   const failure = new Promise<never>((_, reject) => {

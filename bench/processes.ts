@@ -1,5 +1,6 @@
 /** Reads the CPU time, disk writes and memory of processes from /proc, and the disk usage of their files. */
-import { readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 
@@ -27,6 +28,21 @@ export function writtenBytes(pids: readonly number[]): number {
     if (bytes === undefined) throw new Error(`the kernel reports no write_bytes for process ${pid}`);
     return sum + Number(bytes);
   }, 0);
+}
+
+/**
+ * Flushes the file system of a directory, and returns the total bytes that all processes have written to its block device. Returns
+ * undefined if the kernel lists no such device, as for tmpfs, overlayfs and btrfs.
+ */
+export function deviceWrittenBytes(directory: string): number | undefined {
+  const { dev } = statSync(directory, { bigint: true });
+  // The encoding of makedev(3).
+  const [major, minor] = [(dev >> 8n) & 0xfffn, (dev & 0xffn) | ((dev >> 12n) & 0xffffff00n)];
+  const path = `/sys/dev/block/${major}:${minor}/stat`;
+  if (!existsSync(path)) return undefined;
+  execFileSync("sync", ["-f", directory]);
+  // The seventh field counts written sectors.
+  return Number(readFileSync(path, "utf8").trim().split(/\s+/)[6]) * blockBytes;
 }
 
 export interface Memory {

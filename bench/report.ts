@@ -3,12 +3,15 @@
 type Unit =
   | "%"
   | "calls/s"
+  | "changes/s"
   | "events/s"
+  | "objects/s"
   | "MB/s"
   | "µs"
   | "ms"
   | "s"
   | "B"
+  | "MB"
   | "MiB"
   | "GB"
   | "writes"
@@ -19,6 +22,8 @@ type Unit =
 export interface Row {
   readonly name: string;
   readonly unit: Unit;
+  /** The text of a column without samples. Empty by default. */
+  readonly missing?: string;
   readonly samples: readonly (readonly number[])[];
 }
 
@@ -33,10 +38,10 @@ export interface RunInfo {
 export function table(columns: readonly string[], rows: readonly Row[]): string {
   const base = columns.at(-1);
   const ratios = columns.slice(0, -1).map((column) => `${column} / ${base}`);
-  const lines = rows.map(({ name, unit, samples }) => {
+  const lines = rows.map(({ name, unit, samples, missing = "" }) => {
     const medians = samples.map((column) => (column.length === 0 ? undefined : median(column)));
     const last = medians.at(-1);
-    const values = medians.map((value) => (value === undefined ? "" : `${figure(value)} ${unit}`));
+    const values = medians.map((value) => (value === undefined ? missing : `${figure(value)} ${unit}`));
     const parts = medians.slice(0, -1).map((value) => {
       return value === undefined || last === undefined || last === 0 ? "" : (value / last).toFixed(2);
     });
