@@ -14,13 +14,15 @@ import { backupRestoreRows } from "./backup-restore.js";
 import { clusterBurstRows, clusterLowRateRows, clusterRows, clusterWriteRows } from "./cluster/rows.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
+import { kubernetesRows } from "./kubernetes/rows.js";
+import { loadTrace } from "./kubernetes/trace.js";
 import { chartMemoryRows } from "./large/chart-memory.js";
 import { clientLoadRows } from "./large/client-load.js";
 import { moveColumns, moveRows } from "./large/move.js";
 import { largeTables } from "./large/tables.js";
 import { memberReadRows, memberRows, memberWriteRows } from "./one-member.js";
 import { proxyRows } from "./proxy.js";
-import { formatRunInfo, type Row, table } from "./report.js";
+import { figure, formatRunInfo, type Row, table } from "./report.js";
 import { timesColumns, timesRows } from "./revision-timestamps.js";
 import { buildStandaloneBinary, type Contender, litecdOnRuntimes } from "./runtimes.js";
 import { sdkRows } from "./sdk/rows.js";
@@ -46,10 +48,11 @@ const tmpfsWarning =
 /** Benchmarks by command-line name. Each resolves to Markdown tables. */
 const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> = {
   "": (setup) =>
-    compareWithEtcd(setup, async (all) => [
+    startWithKubernetes(setup, async (all) => [
       ...(await memberRows(all, progress)),
       ...(await clusterRows(all, progress)),
     ]),
+  kubernetes: (setup) => startWithKubernetes(setup, () => Promise.resolve([])),
   cluster: (setup) => compareWithEtcd(setup, (all) => clusterRows(all, progress)),
   "low-rate": (setup) => compareWithEtcd(setup, (all) => clusterLowRateRows(all, progress)),
   burst: (setup) => compareWithEtcd(setup, (all) => clusterBurstRows(all, progress)),
@@ -95,6 +98,16 @@ async function compareWithEtcd({ runtimes, etcd }: Setup, rows: (all: readonly C
   const warnings = (await statfs(tmpdir())).type === tmpfsType ? [tmpfsWarning] : [];
   for (const warning of warnings) progress(warning);
   return [table(columns, await rows(all)), ...warnings];
+}
+
+/** Reads the trace first, so that a bad file is reported before the runtimes are built. */
+async function startWithKubernetes(setup: Setup, rows: (all: readonly Contender[]) => Promise<Row[]>) {
+  const trace = await loadTrace();
+  const tables = await compareWithEtcd(setup, async (all) => [
+    ...(await kubernetesRows(all, trace, progress)),
+    ...(await rows(all)),
+  ]);
+  return [...tables, `The Kubernetes rows repeat ${figure(trace.changes.length)} changes from ${trace.source}.`];
 }
 
 /** Runs the benchmark named in the arguments and returns its report. Throws a UsageError for an unknown name. */

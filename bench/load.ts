@@ -236,7 +236,7 @@ export async function sendAtRandom({ endpoint, next, perSecond, seconds, random 
 }
 
 /** A promise with exposed `resolve` and `reject` functions. */
-class Deferred {
+export class Deferred {
   readonly promise: Promise<void>;
   resolve: () => void = () => undefined;
   reject: (error: Error) => void = () => undefined;

@@ -2,6 +2,7 @@
  * `npm run bench`: compares litecd on several runtimes with etcd under the same loads, with one member and with three. An argument selects
  * another benchmark:
  *
+ * - `kubernetes`: only the changes of a Kubernetes API server, on three members with TLS
  * - `cluster`: only the three-member workloads
  * - `low-rate`, `burst`: only the three members at 20 puts per second, or under a burst of large puts
  * - `writes`: only the write path, with one member and with three

@@ -29,7 +29,7 @@ export interface FillOptions {
 /** A quota large enough for everything that a run writes. */
 export const flags: readonly string[] = ["--quota-backend-bytes=34359738368"];
 /** litecd merges its key index after 5 s without writes, so a shorter wait would miss that work. */
-const quietSeconds = setting("LITECD_BENCH_QUIET_SECONDS", 7);
+export const quietSeconds: number = setting("LITECD_BENCH_QUIET_SECONDS", 7);
 const restartMsMax = 30 * 60_000;
 const countMsMax = 10 * 60_000;
 /** A message must fit in a stream's initial flow-control window. */
@@ -189,7 +189,7 @@ export class ServerUnderTest {
   }
 }
 
-function requirePid({ name, pid }: Member): number {
+export function requirePid({ name, pid }: Member): number {
   if (pid === undefined) throw new Error(`${name} is not running`);
   return pid;
 }

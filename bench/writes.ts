@@ -18,7 +18,7 @@ const putsBeforeKill = Math.min(putsMax, 180_000);
 /** Time limits for a server that does not reach `putsMax`. No cluster does with one put in flight. */
 const secondsMax = { many: 30 * seconds, one: 150 * seconds, oneInCluster: 15 * seconds };
 const putRounds = setting("LITECD_BENCH_ROUNDS", 1, { min: 1, multipleOf: 1 });
-const capMegabytesPerSecond = setting("LITECD_BENCH_DISK_MB_PER_SECOND", 10);
+export const capMegabytesPerSecond: number = setting("LITECD_BENCH_DISK_MB_PER_SECOND", 10);
 
 export interface WriteOptions {
   /** Number of keys in each store. */
@@ -72,7 +72,7 @@ async function measurePuts(server: ServerUnderTest, load: Measurement) {
   };
 }
 
-/** Measures puts with the disk throughput capped. Only for single members: in a cluster, the pauses would cause elections. */
+/** Measures puts with the disk throughput capped. Only for single members, since it pauses only the leader. */
 export async function cappedRows(servers: readonly ServerUnderTest[], options: WriteOptions): Promise<Row[]> {
   const { keys, progress } = options;
   if (capMegabytesPerSecond === 0) return [];

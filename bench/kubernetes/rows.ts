@@ -1,0 +1,189 @@
+/** The headline benchmark: replays the changes of a Kubernetes API server on three members with TLS, one contender at a time. */
+import { tmpdir } from "node:os";
+import { withDiskCap } from "../disk-cap.js";
+import { deviceWrittenBytes } from "../processes.js";
+import { untilQuiet } from "../quiet.js";
+import { figure, median, type Row } from "../report.js";
+import type { Progress } from "../rounds.js";
+import type { Contender } from "../runtimes.js";
+import { quietSeconds } from "../server-under-test.js";
+import { setting } from "../settings.js";
+import { capMegabytesPerSecond } from "../writes.js";
+import { ApiServer, writers } from "./api-server.js";
+import { members, TlsCluster } from "./tls-cluster.js";
+import type { Trace } from "./trace.js";
+
+/** The length of each phase. 0 skips the phase. */
+export interface Phases {
+  readonly historyChanges: number;
+  readonly readSeconds: number;
+  readonly warmUpChanges: number;
+  readonly uncappedChanges: number;
+  readonly cappedChanges: number;
+  readonly lowRateSeconds: number;
+  /** Changes between two compactions. */
+  readonly compactionInterval: number;
+  /** Minimum wait for deferred writes. */
+  readonly quietSeconds: number;
+}
+
+/** A row's label and unit, and one contender's value. */
+type Figure = readonly [name: string, unit: Row["unit"], value: number | undefined];
+
+interface Run {
+  readonly cluster: TlsCluster;
+  readonly server: ApiServer;
+  readonly phases: Phases;
+}
+
+const lowRatePerSecond = 15;
+const pageKeys = 500;
+/** Well below the election timeout of one second. */
+const pauseMsMax = 250;
+
+const changes = (name: string, count: number): number => setting(`LITECD_BENCH_${name}`, count, { multipleOf: 1 });
+/** The other phases are in proportion by default, so that one setting scales or skips the whole benchmark. */
+const scale = changes("CHANGES", 100_000);
+const configured: Phases = {
+  historyChanges: changes("HISTORY_CHANGES", Math.ceil(scale / 2)),
+  readSeconds: setting("LITECD_BENCH_READ_SECONDS", 3),
+  warmUpChanges: changes("WARM_UP_CHANGES", Math.ceil(scale / 10)),
+  uncappedChanges: changes("UNCAPPED_CHANGES", scale),
+  cappedChanges: capMegabytesPerSecond === 0 ? 0 : changes("CAPPED_CHANGES", Math.ceil(scale / 4)),
+  lowRateSeconds: setting("LITECD_BENCH_LOW_RATE_SECONDS", scale === 0 ? 0 : 30),
+  // The API server compacts every five minutes.
+  compactionInterval: changes("COMPACTION_CHANGES", 300 * lowRatePerSecond),
+  quietSeconds,
+};
+
+/** Measures each contender on new clusters. Rejects if a response or an event is wrong or missing. */
+export async function kubernetesRows(
+  contenders: readonly Contender[],
+  trace: Trace,
+  progress: Progress,
+  phases: Phases = configured,
+): Promise<Row[]> {
+  const columns: Figure[][] = [];
+  for (const { name, program } of contenders) {
+    const figures: Figure[] = [];
+    const isWriting = phases.uncappedChanges + phases.cappedChanges + phases.lowRateSeconds > 0;
+    // Separate clusters keep the large responses of the reads out of the writes' peak memory.
+    for (const measure of [
+      ...(phases.historyChanges > 0 ? [measureHistory] : []),
+      ...(isWriting ? [measureWrites] : []),
+    ]) {
+      await using cluster = await TlsCluster.start(program);
+      for await (const found of measure({ cluster, server: await ApiServer.start(cluster, trace.changes), phases })) {
+        const [label, unit, value] = found;
+        progress(`Kubernetes: ${label}: ${name} ${value === undefined ? "n/a" : `${figure(value)} ${unit}`}`);
+        figures.push(found);
+      }
+    }
+    columns.push(figures);
+  }
+  return (columns[0] ?? []).map(([name, unit], row) => {
+    const samples = columns.map((figures) => [figures[row]?.[2]].filter((value) => value !== undefined));
+    return { name: `Kubernetes: ${name}`, unit, samples, missing: "n/a" };
+  });
+}
+
+/** Writes a history without compactions, and measures its size and the reads from the leader. */
+async function* measureHistory({ cluster, server, phases }: Run): AsyncGenerator<Figure> {
+  await server.writeConcurrently(phases.historyChanges, 0);
+  await untilQuiet(() => cluster.usage(), phases.quietSeconds);
+  const leader = await cluster.leader();
+  const { dbSize } = await cluster.status(leader);
+  yield [`size of the store with a history of ${figure(phases.historyChanges)} changes`, "MB", Number(dbSize) / 1e6];
+  const pods = server.countPods();
+  if (phases.readSeconds === 0 || pods === 0) return;
+  for (const limit of [pageKeys, 0]) {
+    const rate = await repeatRead(phases.readSeconds, async () => {
+      const listed = await server.listPods(leader, limit);
+      if (listed !== pods) throw new Error(`a list has ${listed} of ${pods} pods`);
+      return listed;
+    });
+    yield [`list of ${figure(pods)} pods, ${limit === 0 ? "unpaginated" : `in pages of ${limit}`}`, "objects/s", rate];
+  }
+  const connection = await cluster.connect(leader);
+  const rate = await repeatRead(phases.readSeconds, () => server.catchUpOnPods(connection));
+  yield ["watch that catches up on the pods' history", "events/s", rate];
+}
+
+/** Runs a read once as a warm-up, and then repeatedly for at least `seconds`. Resolves to the median of the items per second. */
+async function repeatRead(seconds: number, read: () => Promise<number>): Promise<number> {
+  await read();
+  const rates: number[] = [];
+  for (const endMs = performance.now() + seconds * 1000; rates.length === 0 || performance.now() < endMs; ) {
+    const startedMs = performance.now();
+    const items = await read();
+    rates.push((items / (performance.now() - startedMs)) * 1000);
+  }
+  return median(rates);
+}
+
+async function* measureWrites(run: Run): AsyncGenerator<Figure> {
+  const { cluster, server, phases } = run;
+  const { warmUpChanges, uncappedChanges, cappedChanges, lowRateSeconds, compactionInterval } = phases;
+  await server.writeConcurrently(warmUpChanges, compactionInterval);
+  await untilQuiet(() => cluster.usage(), phases.quietSeconds);
+  if (uncappedChanges > 0) {
+    const name = `${writers} writers`;
+    const cost = await measureCost(run, () => server.writeConcurrently(uncappedChanges, compactionInterval));
+    yield [name, "changes/s", (uncappedChanges / cost.result) * 1000];
+    yield* costFigures(name, cost, uncappedChanges);
+    yield [`${name}: CPU per change`, "µs", cost.cpuUs / uncappedChanges];
+    yield [`${name}: peak memory of a member`, "MiB", cluster.peakMebibytes()];
+  }
+  if (cappedChanges > 0) {
+    const bytesPerSecond = members * capMegabytesPerSecond * 1e6;
+    const target = {
+      writtenBytes: () => cluster.usage().writtenBytes,
+      signal: cluster.signal.bind(cluster),
+      pauseMsMax,
+    };
+    const cost = await measureCost(run, () =>
+      withDiskCap(target, bytesPerSecond, () => server.writeConcurrently(cappedChanges, compactionInterval)),
+    );
+    // A sustained load must also pay for the writes that were deferred beyond the end of this one.
+    const seconds = Math.max(cost.result / 1000, cost.writtenBytes / bytesPerSecond);
+    yield [`${writers} writers, disks capped at ${capMegabytesPerSecond} MB/s`, "changes/s", cappedChanges / seconds];
+  }
+  if (lowRateSeconds > 0) {
+    const name = `${lowRatePerSecond} changes/s`;
+    const cost = await measureCost(run, () => server.writeAtRate(lowRatePerSecond, lowRateSeconds));
+    yield* costFigures(name, cost, cost.result.length);
+    yield [`${name}: median latency`, "µs", median(cost.result) * 1000];
+  }
+}
+
+interface Cost<T> {
+  readonly result: T;
+  readonly writtenBytes: number;
+  readonly deviceBytes: number | undefined;
+  readonly cpuUs: number;
+}
+
+/** Measures a load on a quiet cluster, including the work that the members defer. Rejects if there was an election. */
+async function measureCost<T>({ cluster, phases }: Run, load: () => Promise<T>): Promise<Cost<T>> {
+  const { raftTerm } = await cluster.status(0);
+  const deviceBefore = deviceWrittenBytes(tmpdir());
+  const before = cluster.usage();
+  const result = await load();
+  const after = await untilQuiet(() => cluster.usage(), phases.quietSeconds);
+  const deviceAfter = deviceWrittenBytes(tmpdir());
+  if ((await cluster.status(0)).raftTerm !== raftTerm)
+    throw new Error("an election disturbed the measurement; run it again on an idle machine");
+  return {
+    result,
+    writtenBytes: after.writtenBytes - before.writtenBytes,
+    deviceBytes: deviceBefore === undefined || deviceAfter === undefined ? undefined : deviceAfter - deviceBefore,
+    cpuUs: after.cpuUs - before.cpuUs,
+  };
+}
+
+function costFigures(name: string, { writtenBytes, deviceBytes }: Cost<unknown>, count: number): Figure[] {
+  return [
+    [`${name}: bytes written per change`, "B", writtenBytes / count],
+    [`${name}: bytes per change at the block device`, "B", deviceBytes === undefined ? undefined : deviceBytes / count],
+  ];
+}
