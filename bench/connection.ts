@@ -18,6 +18,7 @@ import {
   settingsPayload,
   windowBytesDefault,
 } from "../src/http2/protocol.js";
+import { MessageReader } from "./message-reader.js";
 
 /** A gRPC call to send. */
 export interface Call {
@@ -31,7 +32,7 @@ export interface Call {
   readonly writes: boolean;
   /** Leaves the request stream open, as a watch does. */
   readonly staysOpen?: boolean;
-  /** Receives each response message without its length prefix. An exception fails the connection. */
+  /** Receives each response message without its length prefix. The buffer is reused after the call. An exception fails the connection. */
   readonly onMessage?: (message: Buffer) => void;
 }
 
@@ -74,34 +75,6 @@ const halfWindowBytes = 2 ** 30;
 /** The writer keeps longer payloads by reference until they are sent. */
 const copiedBytesMax = 4_096;
 const headerBytesMax = 64 * 1024;
-const prefixBytes = 5;
-
-/** Splits the DATA of a stream into gRPC messages. Copies only a message that spans frames, and only once. */
-class MessageReader {
-  private readonly onMessage: (message: Buffer) => void;
-  private parts: Buffer[] = [];
-  private bytes = 0;
-  private wantedBytes = prefixBytes;
-
-  constructor(onMessage: (message: Buffer) => void) {
-    this.onMessage = onMessage;
-  }
-
-  push(payload: Buffer): void {
-    this.parts.push(payload);
-    this.bytes += payload.length;
-    if (this.bytes < this.wantedBytes) return;
-    let rest = this.parts.length === 1 ? payload : Buffer.concat(this.parts);
-    for (;;) {
-      this.wantedBytes = prefixBytes + (rest.length < prefixBytes ? 0 : rest.readUInt32BE(1));
-      if (rest.length < this.wantedBytes) break;
-      this.onMessage(rest.subarray(prefixBytes, this.wantedBytes));
-      rest = rest.subarray(this.wantedBytes);
-    }
-    this.parts = rest.length === 0 ? [] : [rest];
-    this.bytes = rest.length;
-  }
-}
 
 export class Connection {
   private readonly events: ConnectionEvents;

@@ -28,7 +28,7 @@ interface Watcher {
   events: number;
 }
 
-export const podsPrefix = "/registry/pods/";
+const podsPrefix = "/registry/pods/";
 export const writers = 64;
 /** One in this many events and listed objects is decoded and compared with what was written. */
 const sampleInterval = 101;
@@ -131,38 +131,42 @@ export class ApiServer {
   /** Lists all pods in pages of `limit` keys, or in one response if that is 0. Resolves to their number. */
   async listPods(member: number, limit: number): Promise<number> {
     let pods = 0;
-    for (let request = { ...prefixRange(podsPrefix), limit: BigInt(limit), revision: 0n }; ; ) {
-      const message = framed(RangeRequest.encode(RangeRequest.fromPartial(request)).finish());
-      const page = findFields(await this.cluster.while(this.cluster.call(member, "KV/Range", message)), 2);
+    /** Returns the first key of the next page, if there can be one. */
+    const readPage = (response: Buffer): Buffer | undefined => {
+      const page = findFields(response, 2);
       for (const bytes of page) {
         if (pods++ % sampleInterval !== 0) continue;
         const { key, value } = KeyValue.decode(bytes);
         const name = Buffer.from(key).toString();
         if (!isSame(value, this.current.get(name)?.write.value)) throw new Error(`a list has a wrong value of ${name}`);
       }
-      const last = page.at(-1);
-      if (last === undefined || page.length !== limit) return pods;
-      request = {
-        ...request,
-        key: Buffer.concat([KeyValue.decode(last).key, Buffer.of(0)]),
-        revision: BigInt(this.revision),
-      };
+      const last = page[limit - 1];
+      return last === undefined ? undefined : Buffer.concat([KeyValue.decode(last).key, Buffer.of(0)]);
+    };
+    const { key: first, rangeEnd } = prefixRange(podsPrefix);
+    for (let key: Buffer | undefined = first; key !== undefined; ) {
+      const revision = key === first ? 0n : BigInt(this.revision);
+      const request = RangeRequest.fromPartial({ key, rangeEnd, limit: BigInt(limit), revision });
+      const message = framed(RangeRequest.encode(request).finish());
+      key = await this.cluster.while(this.cluster.call(member, "KV/Range", message, readPage));
     }
+    return pods;
   }
 
   /** Watches the pods from the first revision until the watcher has caught up. Resolves to the number of events. */
   async catchUpOnPods(connection: Connection): Promise<number> {
-    const expected = this.sent.get(podsPrefix) ?? 0;
     const watcher = await this.watch(connection, podsPrefix, 1);
     this.watchers.push(watcher);
     await this.untilDelivered(this.sent);
     this.validateEvents();
-    return expected;
+    return watcher.events;
   }
 
   private take(): Write {
     const repetition = Math.floor(this.taken / this.trace.length);
-    const { key, value, leased } = this.trace[this.taken++ % this.trace.length] as Change;
+    const change = this.trace[this.taken++ % this.trace.length];
+    if (change === undefined) throw new Error("the trace is empty");
+    const { key, value, leased } = change;
     const { kind, name } = splitKey(key);
     return { key: `${kind}r${repetition}-${name}`, value, leased, kind, lease: leased ? repetition + 1 : 0 };
   }
@@ -171,15 +175,17 @@ export class ApiServer {
   private async grantLeases(count: number): Promise<void> {
     while (this.leases * this.trace.length < this.taken + count) {
       const request = Buffer.concat([integerField(1, leaseSeconds), integerField(2, ++this.leases)]);
-      await this.cluster.while(this.cluster.call(0, "Lease/LeaseGrant", framed(request)));
+      await this.cluster.while(this.cluster.call(0, "Lease/LeaseGrant", framed(request), () => undefined));
     }
   }
 
   private async commit(member: number, write: Write): Promise<void> {
     const previous = this.current.get(write.key);
     this.sent.set(write.kind, (this.sent.get(write.kind) ?? 0) + 1);
-    const response = await this.cluster.call(member, "KV/Txn", encodeTransaction(write, previous?.revision ?? 0));
-    const { succeeded, header } = TxnResponse.decode(response);
+    const message = encodeTransaction(write, previous?.revision ?? 0);
+    const { succeeded, header } = await this.cluster.call(member, "KV/Txn", message, (bytes) =>
+      TxnResponse.decode(bytes),
+    );
     if (!succeeded) throw new Error(`the comparison of the mod revision of ${write.key} failed`);
     const version = { write, revision: Number(header?.revision), previousValue: previous?.write.value };
     this.history.set(version.revision, version);
@@ -196,7 +202,7 @@ export class ApiServer {
       await earlier;
       if (due === undefined) return;
       await this.untilDelivered(due.sent);
-      await this.cluster.call(0, "KV/Compact", framed(integerField(1, due.revision)));
+      await this.cluster.call(0, "KV/Compact", framed(integerField(1, due.revision)), () => undefined);
     };
     // The cluster's failure is the only cause of a rejection, and the writers report it.
     return run().catch(() => undefined);

@@ -65,10 +65,14 @@ export class TlsCluster {
     return connection;
   }
 
-  /** Makes a unary call, such as "KV/Range", with a length-prefixed message. Never settles if the call fails, so await it inside `while`. */
-  call(member: number, method: string, message: Uint8Array): Promise<Buffer> {
-    return new Promise((onMessage) => {
+  /**
+   * Makes a unary call, such as "KV/Range", with a length-prefixed message. The result of `read` must not refer to the response's buffer.
+   * Never settles if the call fails, so await it inside `while`.
+   */
+  call<T>(member: number, method: string, message: Uint8Array, read: (response: Buffer) => T): Promise<T> {
+    return new Promise((resolve) => {
       const path = `/etcdserverpb.${method}`;
+      const onMessage = (response: Buffer): void => resolve(read(response));
       this.unary[member]?.send({ path, message, responseBytesMin: 1, writes: false, onMessage });
     });
   }
@@ -101,8 +105,10 @@ export class TlsCluster {
     return this.while(poll());
   }
 
-  async status(member: number): Promise<StatusResponse> {
-    return StatusResponse.decode(await this.while(this.call(member, "Maintenance/Status", framed(Buffer.of()))));
+  status(member: number): Promise<StatusResponse> {
+    return this.while(
+      this.call(member, "Maintenance/Status", framed(Buffer.of()), (bytes) => StatusResponse.decode(bytes)),
+    );
   }
 
   async leader(): Promise<number> {
