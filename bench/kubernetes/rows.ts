@@ -146,7 +146,9 @@ async function* measureWrites(run: Run): AsyncGenerator<Figure> {
     );
     // A sustained load must also pay for the writes that were deferred beyond the end of this one.
     const seconds = Math.max(cost.result / 1000, cost.writtenBytes / bytesPerSecond);
-    yield [`${writers} writers, disks capped at ${capMegabytesPerSecond} MB/s`, "changes/s", cappedChanges / seconds];
+    const name = `${writers} writers, disks capped at ${capMegabytesPerSecond} MB/s`;
+    yield [name, "changes/s", cappedChanges / seconds];
+    yield [`${name}: bytes written per change`, "B", cost.writtenBytes / cappedChanges];
   }
   if (lowRateSeconds > 0) {
     const name = `${lowRatePerSecond} changes/s`;
