@@ -78,7 +78,10 @@ class Generator {
         ...metadata,
         ...owner("Deployment", deployment),
       });
-      const template = { "metadata=1": { "labels=11": labels }, "spec=2": podSpec };
+      const checksums = {
+        "annotations=12": new Map(["config", "secret"].map((name) => [`checksum/${name}`, this.hex(64)])),
+      };
+      const template = { "metadata=1": { "labels=11": labels, ...checksums }, "spec=2": podSpec };
       const spec = { "replicas=1": replicas, "selector=2": { "matchLabels=1": labels }, "template=3": template };
       const scale = (writer: Writer): void => {
         const conditions = this.conditions(["Available", "Progressing"], "MinimumReplicasAvailable");
@@ -93,6 +96,7 @@ class Generator {
       for (let replica = 0; replica < replicas; replica++) {
         const pod = this.object("pods", "v1 Pod", `${replicaSet.name}-${this.text(5)}`, {
           ...metadata,
+          ...checksums,
           ...owner("ReplicaSet", replicaSet),
         });
         const node = this.nodes[this.random(nodeCount)]?.name ?? "";
@@ -128,13 +132,6 @@ class Generator {
 
   private podSpec(app: string): Message {
     const volumes = this.list(2 + this.random(3), () => `${this.word()}-${this.text(4)}`);
-    const probe = (path: string): Message => ({
-      "httpGet=1": { "path=1": path, "port=2": 8080, "scheme=4": "HTTP" },
-      "timeoutSeconds=3": 1,
-      "periodSeconds=4": 10,
-      "successThreshold=5": 1,
-      "failureThreshold=6": 3,
-    });
     const quantities = () =>
       new Map([
         ["cpu", `${50 * (1 + this.random(20))}m`],
@@ -143,6 +140,7 @@ class Generator {
     const container = (name: string, variables: number): Message => ({
       "name=1": name,
       "image=2": this.image(name),
+      "args=4": this.list(variables, () => `--${this.word()}-${this.word()}=${this.hex(4 + this.random(40))}`),
       "ports=6": [{ "name=1": "http", "containerPort=3": 8080, "protocol=4": "TCP" }],
       "env=7": this.list(variables, () => ({
         "name=1": `${this.word()}_${this.word()}_URL`.toUpperCase(),
@@ -194,6 +192,7 @@ class Generator {
       "podIP=6": ip,
       "startTime=7": this.time(),
       "containerStatuses=8": [app, "proxy"].slice(0, step - 1).map((name) => ({
+        // Not called "name", because managed fields do not list the items of this list.
         "container=1": name,
         "image=6": this.image(name),
         "imageID=7": `registry.example.com/${name}@sha256:${this.hex(64)}`,
@@ -314,5 +313,15 @@ function owner(kind: string, writer: Writer): Message {
     "ownerReferences=13": [
       { ...reference(kind, writer), "apiVersion=5": "apps/v1", "controller=6": 1, "blockOwnerDeletion=7": 1 },
     ],
+  };
+}
+
+function probe(path: string): Message {
+  return {
+    "httpGet=1": { "path=1": path, "port=2": 8080, "scheme=4": "HTTP" },
+    "timeoutSeconds=3": 1,
+    "periodSeconds=4": 10,
+    "successThreshold=5": 1,
+    "failureThreshold=6": 3,
   };
 }

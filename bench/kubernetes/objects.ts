@@ -1,6 +1,7 @@
 /**
  * Encodes objects as Kubernetes stores them: protobuf in an envelope that starts with "k8s\0", with managed fields in JSON. The field names
- * and numbers are those of the generated.proto files in k8s.io/api and k8s.io/apimachinery (Apache License 2.0).
+ * and numbers follow k8s.io/api and k8s.io/apimachinery (Apache License 2.0), but are simplified: an API server cannot read these
+ * objects.
  */
 import { bytesField, integerField } from "./protobuf.js";
 
