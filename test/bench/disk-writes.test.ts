@@ -52,6 +52,15 @@ describe("the disk cap", () => {
     expect(writtenBytes / 1e6).toBeCloseTo(3, 1);
   });
 
+  it("splits a long pause, and still repays the debt", async () => {
+    const target = { ...simulate((ms) => (ms === 1 ? 5e6 : 2_000)), pauseMsMax: 250 };
+    const work = withDiskCap(target, 1e6, () => sleep(10_000));
+    await vi.advanceTimersByTimeAsync(1_100);
+    expect(target.state.pauses).toBe(5);
+    await Promise.all([work, vi.advanceTimersByTimeAsync(8_900)]);
+    expect(target.state.writtenBytes / 1e6).toBeCloseTo(10, 1);
+  });
+
   it("fails if the process exits", async () => {
     const writtenBytes = vi.fn<() => number>().mockReturnValueOnce(0);
     writtenBytes.mockImplementation(() => {
