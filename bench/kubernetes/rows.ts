@@ -25,6 +25,8 @@ export interface Phases {
   readonly compactionInterval: number;
   /** Minimum wait for deferred writes. */
   readonly quietSeconds: number;
+  /** Minimum age of a cluster before its writes are counted. */
+  readonly startUpSeconds: number;
 }
 
 /** A row's label and unit, and one contender's value. */
@@ -54,6 +56,8 @@ const configured: Phases = {
   // The API server compacts every five minutes.
   compactionInterval: changes("COMPACTION_CHANGES", 300 * lowRatePerSecond),
   quietSeconds,
+  // litecd writes its ballast once, 10 s after the start. That would add about 200 MB to the phase that is running then.
+  startUpSeconds: 15,
 };
 
 /** Measures each contender on new clusters. Rejects if a response or an event is wrong or missing. */
@@ -124,8 +128,8 @@ async function repeatRead(seconds: number, read: () => Promise<number>): Promise
 async function* measureWrites(run: Run): AsyncGenerator<Figure> {
   const { cluster, server, phases } = run;
   const { warmUpChanges, uncappedChanges, cappedChanges, lowRateSeconds, compactionInterval } = phases;
-  await server.writeConcurrently(warmUpChanges, compactionInterval);
-  await untilQuiet(() => cluster.usage(), phases.quietSeconds);
+  const warmUpMs = await server.writeConcurrently(warmUpChanges, compactionInterval);
+  await untilQuiet(() => cluster.usage(), Math.max(phases.quietSeconds, phases.startUpSeconds - warmUpMs / 1000));
   if (uncappedChanges > 0) {
     const name = `${writers} writers`;
     const cost = await measureCost(run, () => server.writeConcurrently(uncappedChanges, compactionInterval));

@@ -1,5 +1,4 @@
 /** The Kubernetes benchmark: its trace reader, its generator, its message reader and a short run. */
-import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,6 +14,7 @@ import { loadTrace } from "../../bench/kubernetes/trace.js";
 import { MessageReader } from "../../bench/message-reader.js";
 import { UsageError } from "../../bench/settings.js";
 import { cheapest } from "../support/member.js";
+import { isInPath } from "../support/programs.js";
 
 const directory = mkdtempSync(join(tmpdir(), "litecd-trace-"));
 const generated = generateChanges(1);
@@ -40,9 +40,11 @@ describe("the trace reader", () => {
     expect(await loadTrace()).toEqual({ source: "trace.jsonl", changes });
   });
 
-  it.skipIf(spawnSync("xz", ["--version"]).status !== 0)("decompresses a file with xz", async () => {
-    useTrace("trace.jsonl.xz", execFileSync("xz", { input: text }));
-    expect((await loadTrace()).changes).toEqual(changes);
+  it.runIf(isInPath("xz"))("decompresses a file with xz", async () => {
+    const compressedPut =
+      "/Td6WFoAAAD/EtlBAgAhARYAAAB0L+WjAQAoeyJrZXkiOiIvYSIsInZhbHVlIjoiQVFJPSIsImxlYXNlZCI6dHJ1ZX0AAAAAAAE5Kf2gsGwGcp56AQAAAAAAWVo=";
+    useTrace("trace.jsonl.xz", Buffer.from(compressedPut, "base64"));
+    expect((await loadTrace()).changes).toEqual(changes.slice(0, 1));
   });
 
   it.each([
@@ -124,6 +126,7 @@ describe.runIf(process.platform === "linux")("a run", { timeout: 120_000 }, () =
       lowRateSeconds: 0.3,
       compactionInterval: 100,
       quietSeconds: 0,
+      startUpSeconds: 0,
     });
     expect(rows).toHaveLength(14);
     for (const { samples } of rows.filter(({ unit }) => unit !== "B")) expect(samples[0]?.[0]).toBeGreaterThan(0);
