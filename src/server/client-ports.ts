@@ -1,6 +1,6 @@
 /** Opens the client ports, which serve gRPC, the JSON gateway and plain HTTP. */
 import type { Socket } from "node:net";
-import { serverVersion, storageVersionFor, versionForClients } from "../base/versions.js";
+import { serverVersion, versionForClients } from "../base/versions.js";
 import type { FileReserve } from "../runtime/file-descriptor-reserve.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Accounts } from "../serving/grpc/accounts.js";
@@ -158,7 +158,7 @@ function httpOptions(
     metrics,
     versions: {
       server: serverVersion,
-      storage: () => storageVersionFor(member.replica.state.clusterVersion()),
+      storage: () => member.replica.storageVersion(),
       cluster: () => versionForClients(member.replica.state.clusterVersion()),
     },
     access: accessRules(config),

@@ -45,7 +45,11 @@ export interface Command {
   boot: number;
   sequence: bigint;
   /** The caller, whose permissions are checked when the command is applied. Absent for an unauthenticated client. */
-  caller: Caller | undefined;
+  caller:
+    | Caller
+    | undefined;
+  /** Since member version 3.9. Present only if a value of the command is compressed. */
+  compressed: CompressedValues | undefined;
   body:
     | { $case: "put"; value: PutRequest }
     | { $case: "deleteRange"; value: DeleteRangeRequest }
@@ -75,6 +79,14 @@ export interface Command {
     /** Since member version 3.9. */
     { $case: "moved"; value: Moved }
     | undefined;
+}
+
+export interface CompressedValues {
+  /**
+   * One item for each put of the command, in the order of their encoding. An item is empty if its put has a plain value. Otherwise the put's
+   * value is empty, and the item has the dictionary's number (1 byte), the original length (4 bytes, little-endian) and raw deflate data.
+   */
+  values: Uint8Array[];
 }
 
 export interface Caller {
@@ -208,7 +220,7 @@ export interface Moved {
 }
 
 function createBaseCommand(): Command {
-  return { origin: 0n, boot: 0, sequence: 0n, caller: undefined, body: undefined };
+  return { origin: 0n, boot: 0, sequence: 0n, caller: undefined, compressed: undefined, body: undefined };
 }
 
 export const Command: MessageFns<Command> = {
@@ -230,6 +242,9 @@ export const Command: MessageFns<Command> = {
     }
     if (message.caller !== undefined) {
       Caller.encode(message.caller, writer.uint32(34).fork()).join();
+    }
+    if (message.compressed !== undefined) {
+      CompressedValues.encode(message.compressed, writer.uint32(42).fork()).join();
     }
     switch (message.body?.$case) {
       case "put":
@@ -336,6 +351,14 @@ export const Command: MessageFns<Command> = {
             }
 
             message.caller = Caller.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.compressed = CompressedValues.decode(reader, reader.uint32());
             continue;
           }
           case 10: {
@@ -513,6 +536,9 @@ export const Command: MessageFns<Command> = {
     message.caller = (object.caller !== undefined && object.caller !== null)
       ? Caller.fromPartial(object.caller)
       : undefined;
+    message.compressed = (object.compressed !== undefined && object.compressed !== null)
+      ? CompressedValues.fromPartial(object.compressed)
+      : undefined;
     switch (object.body?.$case) {
       case "put": {
         if (object.body?.value !== undefined && object.body?.value !== null) {
@@ -629,6 +655,61 @@ export const Command: MessageFns<Command> = {
         break;
       }
     }
+    return message;
+  },
+};
+
+function createBaseCompressedValues(): CompressedValues {
+  return { values: [] };
+}
+
+export const CompressedValues: MessageFns<CompressedValues> = {
+  encode(message: CompressedValues, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.values) {
+      writer.uint32(10).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CompressedValues {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCompressedValues();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.values.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CompressedValues>, I>>(base?: I): CompressedValues {
+    return CompressedValues.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CompressedValues>, I>>(object: I): CompressedValues {
+    const message = createBaseCompressedValues();
+    message.values = object.values?.map((e) => e) || [];
     return message;
   },
 };

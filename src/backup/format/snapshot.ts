@@ -61,6 +61,8 @@ export interface LeaderNotes {
   readonly previousEnd?: RestorePoint | undefined;
   /** The longest --backup-retention among the members. */
   readonly retentionMs?: number | undefined;
+  /** The cluster version. Members of that version can restore the snapshot, and the entries up to the next change of the version. */
+  readonly clusterVersion?: string | undefined;
 }
 
 /** The member that wrote a snapshot. Copies of a cluster can have the same cluster id, but rarely the same host. */

@@ -6,7 +6,7 @@ import {
   HealthCheckResponse_ServingStatus as Serving,
 } from "../../../proto/gen/etcd/health.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { status, WireError } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
 import { onAbort } from "../../base/async/abort.js";
 import { abortError } from "../../base/async/cancellation.js";
 import { WakeUp } from "../../base/async/wake-up.js";
@@ -123,7 +123,7 @@ function currentStatus({ replica }: GuardedDependencies): rpc.StatusResponse {
     errors: [...noLeader, ...shortage, ...replica.state.alarms().map(alarmText)],
     dbSizeInUse: BigInt(inUseBytes),
     isLearner: learner,
-    storageVersion: storageVersionFor(replica.state.clusterVersion()),
+    storageVersion: replica.storageVersion(),
     dbSizeQuota: BigInt(replica.space.quotaBytes),
     downgradeInfo: { enabled: target !== undefined, targetVersion: target ?? "" },
   };
@@ -250,7 +250,12 @@ async function validateDowngrade(deps: GuardedDependencies, text: string, { sign
   const isOneBelow = target === fullVersion({ major: current.major, minor: current.minor - 1 });
   if (!isOneBelow || !versionFits(memberVersion, target)) throw new WireError(status.InvalidDowngradeTargetVersion);
   if (deps.replica.state.downgradeTarget() !== undefined) throw new WireError(status.DowngradeInProcess);
-  return target;
+  await deps.replica.maintenance.commitState();
+  const obstacles = await deps.replica.downgradeObstacles();
+  if (obstacles.length === 0) return target;
+  const advice = "compact or delete keys, or add space";
+  const message = `cannot downgrade: the older release stores values uncompressed, so ${obstacles.join(", and ")}; ${advice}`;
+  throw new WireError({ code: Code.FAILED_PRECONDITION, message });
 }
 
 /** Returns the cluster version as reported to clients, in the `major.minor` form of etcd 3.6 and later. */

@@ -145,6 +145,7 @@ export class ContinuousBackup {
     this.#logBytesMax = config.logBytesMax;
     this.#retainFrom(0);
     replica.backup.state = (request) => this.#status(request);
+    replica.backup.awaitsSnapshot = () => replica.status().role === "leader" && this.#shipper?.awaitsSnapshot !== false;
     metrics.healthy.readFrom(() => Number(this.#isHealthy()));
     metrics.lagSeconds.readFrom(() => progress.lagMs() / 1000);
     metrics.safeTimestampSeconds.readFrom(() => (progress.safe?.timeMs ?? 0) / 1000);

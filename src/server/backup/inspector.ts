@@ -209,6 +209,7 @@ export class Inspector {
       found.segments.reduce((latest, { toMs }) => Math.max(latest, toMs), 0),
     );
     progress.snapshotTimeMs = snapshot.timeMs;
+    chain.snapshotVersion = manifest instanceof DamagedObject ? undefined : manifest.clusterVersion;
     const loss =
       damaged.find(({ object }) => "index" in object && object.index > snapshot.index)?.message ??
       (newest !== undefined && newest.index > snapshot.index ? `${newest.name} is missing` : undefined) ??

@@ -28,6 +28,8 @@ export class OpenChain {
   readonly compared = new Map<string, number>();
   /** Set while the entries up to this index may belong to another history. A snapshot makes the latest state independent of them. */
   unprovenIndex: number | undefined;
+  /** The cluster version of the newest snapshot. */
+  snapshotVersion: string | undefined;
   /** For the manifest of the next base snapshot. */
   baseNotes: Pick<LeaderNotes, "restartReason" | "previousEnd"> = {};
   readBack = new ReadBack();
@@ -54,7 +56,12 @@ export class OpenChain {
   }
 
   get isSnapshotDue(): boolean {
-    return this.schedule.isDue || this.unprovenIndex !== undefined;
+    return this.schedule.isDue || this.unprovenIndex !== undefined || this.hasOtherVersion;
+  }
+
+  /** After a downgrade, the older release can restore only from a snapshot in its format, which no compressed command follows. */
+  get hasOtherVersion(): boolean {
+    return this.snapshotVersion !== this.#options.replica.state.clusterVersion();
   }
 
   get hasUnshippedEntries(): boolean {

@@ -123,6 +123,11 @@ export class Shipper {
     return this.#auditor.result !== undefined;
   }
 
+  /** Whether the newest snapshot is not known to be of the current cluster version. */
+  get awaitsSnapshot(): boolean {
+    return this.#chain.hasOtherVersion;
+  }
+
   get isUploadingSnapshot(): boolean {
     return this.#snapshots.isRunning;
   }

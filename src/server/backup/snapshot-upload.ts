@@ -15,6 +15,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
   const { replica, clock, logger, observer, progress, store, writer, members, config } = options;
   const kind = chain.needsBase ? "base" : "periodic";
   const startedMs = clock.monotonicMs();
+  const clusterVersion = replica.state.clusterVersion();
   const stream = await replica.maintenance.openSnapshot({ signal });
   try {
     signal.throwIfAborted();
@@ -37,6 +38,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
       memberId: replica.status().memberId.toString(16),
       markMs,
       retentionMs,
+      clusterVersion,
       ...(kind === "base" && chain.baseNotes),
     };
     const snapshot = await writeSnapshot(
@@ -51,6 +53,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     logger.info("stored a backup snapshot", { object: snapshot.name, revision, bytes: snapshot.sizeBytes, seconds });
     progress.snapshotTimeMs = timeMs;
     chain.schedule.restart(snapshot, 0);
+    chain.snapshotVersion = clusterVersion;
     chain.needsBase = false;
     chain.baseNotes = {};
     if (index >= (chain.unprovenIndex ?? 0)) chain.unprovenIndex = undefined;

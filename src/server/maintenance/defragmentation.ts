@@ -1,5 +1,5 @@
 /**
- * Online defragmentation: rewrites the state file without its free pages. It has three steps:
+ * Online defragmentation: rewrites the state file without its free pages, and compresses the values that are still plain. It has three steps:
  * 1. Copy the state to a new file.
  * 2. Catch up the copy by replaying the log entries that the member applied in the meantime.
  * 3. Switch to the copy during a short pause.
@@ -20,6 +20,7 @@ import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { type CatchUpOptions, CopyCatchUp, copyFailed, type Pause } from "./copy-catch-up.js";
+import { copyBytesMax } from "./inflation.js";
 
 export interface DefragmentationOptions extends CatchUpOptions {
   readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
@@ -76,9 +77,9 @@ export class Defragmentation {
   expectedFiles(): readonly ExpectedFile[] {
     const { state, dataDir } = this.options;
     if (this.copyFile === undefined || this.options.callbacks.closed) return [];
-    const { inUseBytes, allocatedBytes } = state.reader.size();
+    const { allocatedBytes } = state.reader.size();
     return [
-      { path: join(dataDir, this.copyFile), bytes: inUseBytes },
+      { path: join(dataDir, this.copyFile), bytes: copyBytesMax(state.reader) },
       // The pages that were added during the copy are still in the WAL.
       { path: join(dataDir, state.file), bytes: allocatedBytes },
     ];
@@ -122,8 +123,7 @@ export class Defragmentation {
     const space = await diskSpace?.();
     if (callbacks.closed) throw new WireError(status.Stopped);
     if (space === undefined) return;
-    const { inUseBytes } = state.reader.size();
-    const neededBytes = copyBytesNeeded(inUseBytes, space);
+    const neededBytes = copyBytesNeeded(copyBytesMax(state.reader), space);
     if (space.freeBytes >= neededBytes) return;
     if (this.freedMs !== undefined && space.freeBytes > previousFreeBytes + mebibyte) {
       await pause(clock, freeingMs);

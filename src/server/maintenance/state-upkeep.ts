@@ -16,11 +16,10 @@ interface StateUpkeepOptions {
 }
 
 /**
- * Minimum time between two commits. It is a little below the default tick interval, so that every tick of a busy member commits. A longer
- * time would save little CPU time, and a killed member would no longer know that its writes of that time were committed. It could then not
- * detect a leader that has lost them.
+ * The time between two commits, which bounds how far the file lags for `sqlite3`. Each commit rewrites about eight pages, whatever it adds.
+ * A killed member loses nothing, because the sentinel has its commit index.
  */
-const commitMs = 90;
+const commitMs = 1000;
 /** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
 const idleMs = 5000;
 /**

@@ -121,7 +121,13 @@ export class ClusterVersion {
     if (state.downgradeTarget() !== undefined && state.clusterVersion() !== undefined) return;
     const versions = await this.versions();
     if (state.clusterVersion() === undefined && versions.includes(undefined) && this.mayWait()) return;
-    const next = nextVersion(state.clusterVersion(), versions);
+    // The initial members of a restored cluster have the same file. If it has compressed values, no older release can open it.
+    const assumed =
+      state.clusterVersion() === undefined && state.savedBytes() > 0 ? this.options.memberVersion : undefined;
+    const next = nextVersion(
+      state.clusterVersion(),
+      versions.map((version) => version ?? assumed),
+    );
     if (next !== undefined) await this.set(next);
   }
 

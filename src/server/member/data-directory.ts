@@ -86,7 +86,7 @@ export function assertFilesAgree({ initial, state: { reader } }: Durable): void 
 function openInline(options: DurableOptions): Durable {
   const { log, state } = openStores(options);
   const shared = { ...options, dataDir: options.dir, order: new SerialWork() };
-  return { initial: log.initial, log: inlineLog(log, shared), state: inlineState(state, shared) };
+  return { initial: log.initial, log: inlineLog(log, shared), state: inlineState(state, { ...shared, log }) };
 }
 
 interface Stores {

@@ -16,6 +16,7 @@ import {
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { decodeCommand } from "../state/command-codec.js";
+import { valueBytes } from "../state/kv/key-value-codec.js";
 import type { CommandBody } from "../state/types.js";
 
 /** Longer descriptions are truncated to keep the log readable. */
@@ -100,7 +101,7 @@ function describeAuth(op: NonNullable<Auth["op"]>): string {
 /** Returns text such as `key:"foo" value_size:11 `, followed by the lease if there is one. */
 export function describePut(put: PutRequest): string {
   const lease = put.lease === 0n ? "" : `lease:${put.lease} `;
-  return `key:${quoted(put.key)} value_size:${put.value.length} ${lease}`;
+  return `key:${quoted(put.key)} value_size:${valueBytes(put)} ${lease}`;
 }
 
 export function describeKeys({ key, rangeEnd }: Pick<RangeRequest, "key" | "rangeEnd">): string {

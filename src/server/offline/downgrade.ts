@@ -1,4 +1,5 @@
 /** Downgrades the schemas of a stopped member's files, so that an older litecd can open them. */
+import { join } from "node:path";
 import {
   compareVersions,
   memberVersion,
@@ -7,12 +8,13 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
-import { openLogDatabase, openLogStore } from "../raft-log/log-store.js";
+import { openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
+import { dropCommitIndex } from "../raft-log/sentinel.js";
 import type { LogStore } from "../raft-log/types.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
 import { dropNewerCommands } from "../state/file/offline-raft-log-rewrite.js";
-import { mergeStateFile } from "../state/file/state-file-connection.js";
+import { finishStateFile } from "../state/file/state-file-connection.js";
 import { stateSchema } from "../state/schema.js";
 import { currentStateFile } from "./directory-lock.js";
 import { memberDirectory, OfflineRefused } from "./snapshot-files.js";
@@ -21,30 +23,40 @@ import { readState } from "./snapshot-status.js";
 /**
  * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
  * version or later. If the downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
+ * Returns false, and changes nothing, if values are still compressed, because inflating them could take longer than a shutdown may.
  *
  * A member calls this function on every clean shutdown. A member that was killed has skipped the downgrade. The operator must then start
  * and stop that member again, or run `litectl utl migrate`.
  */
-export function downgradeMemberFiles(release: string, dir: string): void {
-  if (compareVersions(release, memberVersion) >= 0) return;
-  downgradeUnderLock(release, dir, () => undefined);
+export function downgradeMemberFiles(release: string, dir: string): boolean {
+  if (compareVersions(release, memberVersion) >= 0) return true;
+  return downgradeUnderLock(release, dir, (state) => readState(state, (reader) => reader.savedBytes()) === 0);
 }
 
+const inflatedStepBytes = 16 * 1024 * 1024;
+
 /**
- * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw to prevent the downgrade.
+ * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw or return false to prevent the downgrade.
  * The lock is held throughout.
  */
-function downgradeUnderLock(release: string, dir: string, check: (stateFile: string) => void): void {
+function downgradeUnderLock(release: string, dir: string, check: (stateFile: string) => boolean): boolean {
   const database = openLogDatabase({ dir });
   let log: LogStore | undefined;
   try {
     const state = currentStateFile(database, dir);
-    check(state);
+    if (!check(state)) return false;
     log = openLogStore({ dir }, database);
-    if (compareVersions(release, memberVersion) < 0) dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
-    mergeStateFile(state);
+    const isOlder = compareVersions(release, memberVersion) < 0;
+    if (isOlder) dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
+    finishStateFile(state, (store) => {
+      if (isOlder)
+        while (store.writer.savedBytes > 0 && store.writer.inflateStep(inflatedStepBytes)) store.endStep(undefined);
+      store.mergeInSteps();
+    });
+    if (isOlder) dropCommitIndex(join(dir, sentinelFile));
     downgradeFile(release, state, stateSchema);
     database.downgradeTo(release);
+    return true;
   } finally {
     (log ?? database).close();
   }
@@ -73,9 +85,9 @@ export function migrateDirectory(dataDir: string, release: string): string {
   return storageVersionFor(target);
 }
 
-function assertClusterNotNewer(stateFile: string, target: string, release: string): void {
+function assertClusterNotNewer(stateFile: string, target: string, release: string): true {
   const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
-  if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
+  if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return true;
   const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a member running ${release} cannot join`;
   throw new OfflineRefused(
     "unsupported",

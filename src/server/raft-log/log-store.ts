@@ -167,11 +167,21 @@ class SqliteLogStore implements PipelinedLogStore {
     try {
       const recorded = this.#sentinel.read();
       this.#assertComplete(recorded);
-      if (recorded?.ballot === undefined && options.unsafeNoFsync !== true)
+      const hardState = {
+        ...this.#initial.hardState,
+        commit: Math.max(this.#initial.hardState.commit, recorded?.commit ?? 0),
+      };
+      this.#initial = { ...this.#initial, hardState };
+      this.#sentinel.commit = hardState.commit;
+      if (recorded?.commit === undefined && options.unsafeNoFsync !== true)
         this.#sentinel.create(this.#last, this.#ballot);
       else this.#sentinel.write(this.#last, this.#ballot);
       if (options.smallPages === true) useSmallPages(database);
-      database.writeDurably(() => this.#countBoot());
+      database.writeDurably(() => {
+        this.#countBoot();
+        // The Raft core relies on the commit index of its hard state being durable.
+        this.#statements.putHard.run(toHardRow(hardState));
+      });
     } catch (error) {
       this.#sentinel.close();
       throw error;
@@ -228,6 +238,12 @@ class SqliteLogStore implements PipelinedLogStore {
     const { last, ballot } = this.#durable;
     this.#durable = now;
     if (now.last !== last || now.ballot !== ballot) this.#sentinel.write(now.last, now.ballot);
+  }
+
+  recordCommit(index: number): void {
+    if (index <= this.#sentinel.commit) return;
+    this.#sentinel.commit = index;
+    this.#sentinel.write(this.#durable.last, this.#durable.ballot);
   }
 
   switchStateFile(stateFile: string): void {

@@ -2,22 +2,27 @@
  * The sentinel: a small file that records the last durable log position and this member's latest vote. SQLite treats a corrupt WAL as a
  * torn write and silently drops the end of the WAL. The sentinel makes that loss detectable. It is written after each append and is never
  * ahead of the log. If the log ends before the sentinel's position, entries have been lost.
+ *
+ * The sentinel also records the commit index, before the results of each applied batch are reported. A killed member therefore knows which
+ * entries it has served as committed, although the state commits much less often.
  */
-import { closeSync, constants, existsSync, fstatSync, openSync, readSync, writeSync } from "node:fs";
+import { closeSync, constants, existsSync, fstatSync, openSync, readSync, truncateSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { syncDescriptor } from "../../base/files/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
-import { syncDirectory } from "../sqlite/data-directory-files.js";
+import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { asFailure, StorageFailure } from "../sqlite/storage-errors.js";
 
 /**
- * File layout: the log position, then the ballot (term and vote), each with its own checksum. Older versions of litecd read and write only
- * the position.
+ * File layout: the log position, the ballot (term and vote) and the commit index, each with its own checksum. The files of earlier releases
+ * end after the first or the second part.
  */
 const positionBytes = 16;
 const ballotBytes = 18;
+const commitBytes = 10;
+const commitAt = positionBytes + ballotBytes;
 const checksumBytes = 4;
 const termBytes = 6;
 
@@ -33,15 +38,20 @@ export type Ballot = Pick<HardState, "term" | "vote">;
 export interface SentinelRecord extends LogPosition {
   /** Undefined if the file has no ballot, because an older version wrote it. */
   readonly ballot: Ballot | undefined;
+  /** At most `index`. Undefined if an older version wrote the file. */
+  readonly commit: number | undefined;
 }
 
 /** An open sentinel file. The instance owns the file descriptor, so it must be closed. */
 export class Sentinel {
   readonly path: string;
   readonly #descriptor: number;
-  readonly #buffer = Buffer.alloc(positionBytes + ballotBytes);
+  readonly #buffer = Buffer.alloc(commitAt + commitBytes);
   readonly #position = this.#buffer.subarray(0, positionBytes);
-  readonly #ballot = this.#buffer.subarray(positionBytes);
+  readonly #ballot = this.#buffer.subarray(positionBytes, commitAt);
+  readonly #commit = this.#buffer.subarray(commitAt);
+  /** The commit index for the next write, which records no more than its position. */
+  commit = 0;
 
   /** Throws StorageFailure. */
   constructor(path: string, access: "readWrite" | "readOnly" = "readWrite") {
@@ -59,12 +69,14 @@ export class Sentinel {
     // After a power failure during `create`, some file systems keep the file's length without its data.
     if (this.#buffer.subarray(0, read).every((byte) => byte === 0)) return undefined;
     const hasBallot = read > positionBytes;
-    const hasValidLength = read === positionBytes || read === this.#buffer.length;
-    if (!hasValidLength || !hasValidChecksum(this.#position) || (hasBallot && !hasValidChecksum(this.#ballot))) {
+    const hasCommit = read > commitAt && this.#commit.some((byte) => byte !== 0);
+    const parts = [this.#position, ...(hasBallot ? [this.#ballot] : []), ...(hasCommit ? [this.#commit] : [])];
+    if (![positionBytes, commitAt, this.#buffer.length].includes(read) || !parts.every(hasValidChecksum)) {
       throw new StorageFailure("corrupt", `${this.path} is damaged; replace this member`);
     }
     const [index, term] = [this.#position.readUIntLE(0, termBytes), this.#position.readUIntLE(termBytes, termBytes)];
-    return { index, term, ballot: hasBallot ? this.#readBallot() : undefined };
+    const commit = hasCommit ? this.#commit.readUIntLE(0, termBytes) : undefined;
+    return { index, term, ballot: hasBallot ? this.#readBallot() : undefined, commit };
   }
 
   /** Records the log position and the ballot. Does not fsync: a power failure may leave an older record, which is harmless. */
@@ -79,6 +91,8 @@ export class Sentinel {
     this.#ballot.writeUIntLE(ballot.term, 0, termBytes);
     encodeId(ballot.vote ?? noVote).copy(this.#ballot, termBytes);
     writeChecksum(this.#ballot);
+    this.#commit.writeUIntLE(Math.min(this.commit, index), 0, termBytes);
+    writeChecksum(this.#commit);
     this.#io(() => writeSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0));
   }
 
@@ -127,6 +141,12 @@ export function readSentinel(path: string): SentinelRecord | undefined {
   } finally {
     sentinel.close();
   }
+}
+
+/** Shortens a sentinel to the form that member version 3.8 reads. The change is durable on return. */
+export function dropCommitIndex(path: string): void {
+  truncateSync(path, commitAt);
+  syncFile(path);
 }
 
 /** Encodes "no vote". No member has this id. */

@@ -79,6 +79,8 @@ export interface LogStore {
   releaseEntries(): void;
   /** Writes a batch and fsyncs it. Any error is fatal to the process. */
   append(batch: LogBatch): void;
+  /** Records that the durable entries up to `index` are committed. The record survives a kill, but not always a power failure. */
+  recordCommit(index: number): void;
   /** Makes `stateFile` the current state file, in one durable transaction. Used for defragmentation, restore and snapshot install. */
   switchStateFile(stateFile: string): void;
   /** Reads entries, which must be in the log. Throws StorageFailure `corrupt`. */

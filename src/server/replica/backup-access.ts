@@ -23,6 +23,8 @@ const pinnedEntriesMax = 200_000;
 export class BackupAccess {
   /** Returns this member's view of the backup. A member with --backup-url replaces it. */
   state: (request: BackupQuestion) => Promise<BackupState> = () => Promise.resolve(BackupState.create());
+  /** Whether this member has yet to store a snapshot of the current cluster version. */
+  awaitsSnapshot: () => boolean = () => false;
   readonly #options: BackupAccessOptions;
 
   constructor(options: BackupAccessOptions) {

@@ -3,6 +3,7 @@
 import { Mutex } from "../../base/async/mutex.js";
 import { Defragmentation } from "../maintenance/defragmentation.js";
 import { DivergenceChecker } from "../maintenance/divergence-check.js";
+import { Inflation } from "../maintenance/inflation.js";
 import { Maintenance } from "../maintenance/maintenance.js";
 import { Scrubber } from "../maintenance/scrubber.js";
 import { StateUpkeep } from "../maintenance/state-upkeep.js";
@@ -14,6 +15,7 @@ import { encodeCommand } from "../state/command-codec.js";
 import type { CommandBody, HashResult } from "../state/types.js";
 import { AppliedWait } from "./applied-wait.js";
 import { BackupAccess } from "./backup-access.js";
+import { CommandCompression } from "./command-compression.js";
 import { HeartbeatMonitor } from "./leadership/heartbeat-monitor.js";
 import { LeaderCalls } from "./leadership/leader-calls.js";
 import { LeadershipTransfer } from "./leadership/leadership-transfer.js";
@@ -78,13 +80,19 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     timeoutMs: requestTimeoutMs,
     heldBytesMax,
     windowBytes,
-    propose: (requestId, data) => {
+    propose: (requestId, command) => {
+      const data = compression.admitted(command);
       timeMarks.beforeCommand(data);
       step({ kind: "propose", requestId, data });
     },
   });
   const nextRequestId = (): number => proposals.nextSequence();
   const timeMarks = new TimeMarks({ core, state, identity, bootCount, clock, step, nextRequestId });
+  const compression = new CommandCompression({
+    core,
+    state: reader,
+    isVersionPending: () => timeMarks.isVersionPending,
+  });
   const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
   const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });
   // A checkpoint of no leases is a command without effect that every release can apply. No request waits for its result.
@@ -207,6 +215,17 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     onFatal,
   });
 
+  const inflation = new Inflation({
+    state,
+    clock,
+    logger,
+    diskSpace,
+    onFatal,
+    callbacks,
+    quotaBytes: () => space.policy.limits.quotaBytes,
+    isDefragmenting: () => defragmentation.isRunning,
+  });
+
   // Leases, membership changes, and the peer requests that they serve.
   const leases = new ReplicaLeases({
     memberId,
@@ -252,6 +271,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     backup,
     lostEntries,
     spaceReport: () => space.report(),
+    downgradeObstacle: () => inflation.obstacle(),
     requestTimeoutMs,
     clock,
     logger,
@@ -260,6 +280,8 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
   return {
     proposals,
     timeMarks,
+    compression,
+    inflation,
     reads,
     calls,
     leadership,

@@ -46,6 +46,8 @@ type Window = ProposalWindow<WaitingCall>;
 export interface Submission {
   /** The encoded command, which contains the call's sequence number. */
   readonly data: Uint8Array;
+  /** The size of the command without compression. The call holds that much memory, and so do the watchers of its changes. */
+  readonly bytes: number;
   readonly startedMs: number;
   readonly options: Partial<ProposeOptions>;
   /**
@@ -98,7 +100,7 @@ export class Proposals {
   /** The calls that wait for a leader. */
   private readonly held = new Set<number>();
   /** The held and queued calls. Bounds their memory, and is never served from. */
-  private readonly buffer = new FairQueue<WaitingCall>(({ data }) => data.byteLength);
+  private readonly buffer = new FairQueue<WaitingCall>(({ bytes }) => bytes);
   private readonly large: Window;
   private readonly moderate: Window;
   private readonly expensive: Window;
@@ -135,14 +137,15 @@ export class Proposals {
   /** Proposes the command, or buffers it until there is a leader. */
   submit(sequence: number, submission: Submission, leaderKnown: boolean): Promise<Outcome> {
     return new Promise((resolve, reject) => {
-      const { data, startedMs, options, where } = submission;
+      const { data, bytes, startedMs, options, where } = submission;
       const deadlineMs = startedMs + this.options.timeoutMs;
       const term = this.options.term();
       const window = this.chooseWindow(submission);
-      const weight = Math.max(data.byteLength, Math.ceil((options.cost ?? 0) * this.options.windowBytes));
+      const weight = Math.max(bytes, Math.ceil((options.cost ?? 0) * this.options.windowBytes));
       // Copy field by field, because an object spread would double the time that a put spends here.
       const call = {
         data,
+        bytes,
         startedMs,
         options,
         where,
@@ -275,11 +278,11 @@ export class Proposals {
   }
 
   /** Leader-only commands are exempt from flow control, because leadership could change while they are queued. */
-  private chooseWindow({ data, where, options: { cost = 0 } }: Submission): Window | undefined {
+  private chooseWindow({ bytes, where, options: { cost = 0 } }: Submission): Window | undefined {
     if (where === "here") return undefined;
     if (cost >= costMin.expensive) return this.expensive;
     if (cost >= costMin.moderate) return this.moderate;
-    return data.byteLength >= largeBytes ? this.large : undefined;
+    return bytes >= largeBytes ? this.large : undefined;
   }
 
   private proposeOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {

@@ -6,11 +6,13 @@
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
+import { storageVersionFor } from "../../base/versions.js";
 import type { Defragmentation, ExpectedFile } from "../maintenance/defragmentation.js";
 import type { Maintenance } from "../maintenance/maintenance.js";
 import { type Effects, EntriesLost, type MembershipChange, type RoleChange, type SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth/auth-types.js";
-import { encodeCommand } from "../state/command-codec.js";
+import { type CompressedValues, encodeCommand } from "../state/command-codec.js";
+import { originalBytes } from "../state/kv/compression.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
 import type { BackupAccess } from "./backup-access.js";
 import { type Components, createComponents } from "./component-wiring.js";
@@ -171,6 +173,26 @@ export class LocalReplica implements Replica {
     return this.components.divergence.checkInitially();
   }
 
+  async downgradeObstacles(): Promise<readonly string[]> {
+    const { peers, identity, limits } = this.options;
+    const ask = async (id: bigint): Promise<string | undefined> => {
+      if (id === identity.memberId) return this.components.inflation.obstacle();
+      const request = { kind: { $case: "downgradeCheck", value: {} } } as const;
+      // A member that is down must not prevent a rollback. It checks its space again before each step of its inflation.
+      const response = await peers.ask(id, request, { timeoutMs: 2 * limits.electionMs }).catch(() => undefined);
+      return response?.kind?.$case === "downgradeCheck" ? response.kind.value.obstacle : undefined;
+    };
+    const members = this.state.members();
+    const obstacles = await Promise.all(members.map(({ id }) => ask(id)));
+    return members.flatMap(({ name }, at) => (obstacles[at] ? `member ${JSON.stringify(name)} ${obstacles[at]}` : []));
+  }
+
+  storageVersion(): string {
+    const { state, backup } = this;
+    const isReady = state.savedBytes() === 0 && (state.downgradeTarget() === undefined || !backup.awaitsSnapshot());
+    return storageVersionFor(isReady ? state.clusterVersion() : undefined);
+  }
+
   raftStatus(): RaftStatus {
     return getRaftStatus(this.options.core, this.options.identity.memberId);
   }
@@ -220,9 +242,10 @@ export class LocalReplica implements Replica {
 
   async propose<K extends CommandResponse["kind"]>(
     body: CommandBody,
-    options?: Partial<ProposeOptions>,
+    options: Partial<ProposeOptions> = {},
   ): Promise<Outcome<K>> {
-    return (await this.submit(body, "anywhere", options)) as unknown as Outcome<K>;
+    const submit = (values?: CompressedValues): Promise<Outcome> => this.submit(body, "anywhere", options, values);
+    return (await this.components.compression.prepare(body, options, submit)) as unknown as Outcome<K>;
   }
 
   async proposeAsLeader<K extends CommandResponse["kind"]>(
@@ -247,25 +270,31 @@ export class LocalReplica implements Replica {
   private submit(
     body: CommandBody,
     where: "anywhere" | "here",
-    options: Partial<ProposeOptions> = {},
+    options: Partial<ProposeOptions>,
+    values?: CompressedValues,
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
     // Refuse while replication is paused: the other members would apply the command, but this member would never see the result.
     if (this.components.lowDisk.isPaused) throw new WireError(status.NoLeader);
     const { proposals } = this.components;
     const sequence = proposals.nextSequence();
-    const data = this.encode(sequence, body, options.caller);
+    const data = this.encode(sequence, body, options.caller, values);
+    const { requestBytesMax } = this.options.limits;
+    let bytes = values?.reduce((sum, value) => (value ? sum + originalBytes(value) - value.length : sum), data.length);
+    // That sum omits some length prefixes, which matters only near the limit.
+    if (bytes !== undefined && bytes > 0.75 * requestBytesMax)
+      bytes = this.encode(sequence, body, options.caller).length;
+    bytes ??= data.length;
     // The trust document is not a client's request, and has its own limits.
-    if (data.byteLength > this.options.limits.requestBytesMax && body.$case !== "trustSet")
-      throw new WireError(status.RequestTooLarge);
+    if (bytes > requestBytesMax && body.$case !== "trustSet") throw new WireError(status.RequestTooLarge);
     if (body.$case === "clusterVersionSet") this.components.timeMarks.versionProposed(sequence);
-    const submission = { data, where, options, startedMs: this.options.clock.monotonicMs() };
+    const submission = { data, bytes, where, options, startedMs: this.options.clock.monotonicMs() };
     return proposals.submit(sequence, submission, this.hasLeader());
   }
 
-  private encode(sequence: number, body: CommandBody, caller?: Caller): Uint8Array {
+  private encode(sequence: number, body: CommandBody, caller?: Caller, values?: CompressedValues): Uint8Array {
     const { identity, bootCount } = this.options;
-    return encodeCommand({ origin: identity.memberId, boot: bootCount, sequence }, body, caller);
+    return encodeCommand({ origin: identity.memberId, boot: bootCount, sequence }, body, caller, values);
   }
 
   private proposeChange(change: MembershipChange, body: CommandBody): number {
@@ -302,8 +331,11 @@ export class LocalReplica implements Replica {
     const { components, driver } = this;
     return {
       messages: (messages) => {
-        for (const message of messages) {
-          if (message.kind === "proposeForward") components.timeMarks.beforeCommand(message.data);
+        for (let message of messages) {
+          if (message.kind === "proposeForward") {
+            message = { ...message, data: components.compression.admitted(message.data) };
+            components.timeMarks.beforeCommand(message.data);
+          }
           components.lostEntries.messageFrom(message.from);
           driver.step({ kind: "message", message });
         }
@@ -454,6 +486,7 @@ export class LocalReplica implements Replica {
     removal.tick();
     links.tick(nowMs);
     this.components.upkeep.tick(nowMs);
+    this.components.inflation.tick(nowMs);
     this.options.state.checkpoint();
   }
 

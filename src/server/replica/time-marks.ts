@@ -48,11 +48,15 @@ export class TimeMarks {
     this.options = options;
   }
 
+  get isVersionPending(): boolean {
+    return this.version?.term === this.options.core.term;
+  }
+
   /** Called once this member is the leader and has applied all entries of earlier terms. */
   termBegan(): void {
     // Resume marks unless a version change from this term is pending. A change from an earlier term has been applied by now, or never will
     // be.
-    if (this.version?.term !== this.options.core.term) this.begin();
+    if (!this.isVersionPending) this.begin();
   }
 
   private begin(): void {

@@ -147,9 +147,10 @@ export class SpaceController implements Quota {
   applied(batch: readonly Applied[]): void {
     for (const { changes, request } of batch) {
       if (changes === undefined) continue;
-      const { putBytes, puts, deletes } = changes.counts;
+      const { putBytes, savedBytes, puts, deletes } = changes.counts;
       this.policy.defragmentation.deletedBytes += deletedKeyBytesMax * deletes;
-      if (puts > 0) this.policy.written(putBytes + rowBytes * puts, request?.origin === this.options.memberId);
+      if (puts > 0)
+        this.policy.written(putBytes - savedBytes + rowBytes * puts, request?.origin === this.options.memberId);
     }
   }
 

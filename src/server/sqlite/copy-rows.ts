@@ -1,4 +1,4 @@
-/** Copies a database like `VACUUM INTO`, which cannot be slowed down because it never returns to its caller before it is done. */
+/** Copies a database like `VACUUM INTO`, which can neither be slowed down nor convert rows. */
 import { closeSync, fstatSync, openSync } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
 import { errorCode, errorMessage } from "../../base/error-values.js";
@@ -16,6 +16,18 @@ export interface Throttle {
   readonly isSuspended: boolean;
 }
 
+/** Changes some columns in some rows of one table. */
+export interface RowConversion {
+  readonly table: string;
+  /** SQL that selects the rows. */
+  readonly where: string;
+  /** All columns of the table, in order. The last ones are replaced. */
+  readonly kept: readonly string[];
+  readonly replaced: readonly string[];
+  /** Receives all columns of a row, with integers as `bigint`, and returns the replaced ones. */
+  convert(row: readonly unknown[]): readonly unknown[];
+}
+
 /** The copy is only appended to. With a small cache, its pages reach the file as they fill up. */
 const cacheSizeKib = 2048;
 
@@ -23,7 +35,12 @@ const cacheSizeKib = 2048;
  * Copies the schema, the header fields and all rows to the empty file at `path`, as of one commit. The caller must sync the copy, or delete
  * it after a failure. The connection must not be in a transaction.
  */
-export function copyRows(connection: BetterSqlite3.Database, path: string, throttle: Throttle): void {
+export function copyRows(
+  connection: BetterSqlite3.Database,
+  path: string,
+  throttle?: Throttle,
+  conversion?: RowConversion,
+): void {
   const descriptor = openSync(path, "r+");
   let flushedBytes = 0;
   const flush = (): number => {
@@ -34,12 +51,12 @@ export function copyRows(connection: BetterSqlite3.Database, path: string, throt
   };
   try {
     connection.function("throttle", { directOnly: true }, () => {
-      throttle.pause(flush);
+      throttle?.pause(flush);
       return 1;
     });
     connection.prepare("ATTACH ? AS copy").run(path);
     try {
-      fillCopy(connection);
+      fillCopy(connection, throttle === undefined ? "" : "WHERE throttle()", conversion);
     } finally {
       if (connection.inTransaction) connection.exec("ROLLBACK");
       connection.exec("DETACH copy");
@@ -60,7 +77,7 @@ interface SchemaRow {
   readonly sql: string;
 }
 
-function fillCopy(connection: BetterSqlite3.Database): void {
+function fillCopy(connection: BetterSqlite3.Database, pacing: string, conversion: RowConversion | undefined): void {
   const copyPragma = (name: string): unknown =>
     connection.pragma(`copy.${name} = ${Number(connection.pragma(`main.${name}`, { simple: true }))}`);
   copyPragma("page_size");
@@ -79,7 +96,21 @@ function fillCopy(connection: BetterSqlite3.Database): void {
   for (const { sql } of schema) connection.exec(sql.replace(/^CREATE (UNIQUE )?\w+ /, "$&copy."));
   for (const { type, name } of schema) {
     const table = `"${name.replaceAll('"', '""')}"`;
-    if (type === "table") connection.exec(`INSERT INTO copy.${table} SELECT * FROM main.${table} WHERE throttle()`);
+    const columns = name === conversion?.table ? convertedColumns(connection, conversion) : "*";
+    if (type === "table") connection.exec(`INSERT INTO copy.${table} SELECT ${columns} FROM main.${table} ${pacing}`);
   }
   connection.exec("COMMIT");
+}
+
+/** An SQL function returns one value, so the first call for a row converts it, and the others use that result. */
+function convertedColumns(connection: BetterSqlite3.Database, conversion: RowConversion): string {
+  const { where, kept, replaced } = conversion;
+  let last: { readonly rowid: unknown; readonly values: readonly unknown[] } | undefined;
+  const options = { directOnly: true, varargs: true, safeIntegers: true };
+  connection.function("converted", options, (at: unknown, rowid: unknown, ...row: unknown[]) => {
+    if (last === undefined || last.rowid !== rowid) last = { rowid, values: conversion.convert(row) };
+    return last.values[Number(at)];
+  });
+  const all = [...kept, ...replaced].join();
+  return [...kept, ...replaced.map((name, at) => `iif(${where}, converted(${at}, rowid, ${all}), ${name})`)].join();
 }

@@ -5,9 +5,9 @@ import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/files/disk-sync.js";
 import { freeBytesIn } from "../../base/files/free-space.js";
 import { invariant } from "../../base/invariant.js";
-import { copyRows, type Throttle } from "./copy-rows.js";
+import { copyRows, type RowConversion, type Throttle } from "./copy-rows.js";
 import { companionPath, followLink, reserveFreeSpace } from "./data-directory-files.js";
-import { isMarkedUnmerged, markUnmerged, migrateDown, type Schema } from "./migrations.js";
+import { migrateDown, type Schema } from "./migrations.js";
 import {
   assertPragma,
   type DatabaseOptions,
@@ -168,20 +168,9 @@ export class Database {
     return !this.#failed && this.#connection.open;
   }
 
-  /** Whether the file has changes that are not merged into its index; see `markUnmerged` in migrations.ts. */
-  hasUnmergedChanges(): boolean {
-    return isMarkedUnmerged(this.#connection);
-  }
-
-  markUnmergedChanges(isUnmerged: boolean): void {
-    markUnmerged(this.#connection, isUnmerged);
-  }
-
-  /** Creates a view that only this connection sees. It hides a table of the same name. */
-  createTemporaryView(name: string, select: string): void {
-    this.read(() =>
-      this.#connection.exec(`PRAGMA query_only = OFF; CREATE TEMP VIEW ${name} AS ${select}; PRAGMA query_only = ON`),
-    );
+  /** Rewrites the first page without changing it. Must be called inside a write transaction. */
+  touch(): void {
+    this.#connection.pragma(`user_version = ${this.pragma("user_version")}`);
   }
 
   #failure(error: unknown): unknown {
@@ -246,9 +235,8 @@ export class Database {
    * Writes a copy of the database, without free pages, to the empty file at `path`. Must be called outside any transaction. Errors are
    * handled as in {@link Database.writeCopy}. With a throttle, the copy takes longer, and its indexes are packed less tightly.
    */
-  vacuumInto(path: string, throttle?: Throttle): void {
-    if (throttle === undefined) this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
-    else this.writeCopy(() => copyRows(this.#connection, path, throttle));
+  vacuumInto(path: string, throttle?: Throttle, conversion?: RowConversion): void {
+    this.writeCopy(() => copyRows(this.#connection, path, throttle, conversion));
   }
 
   /**

@@ -5,7 +5,7 @@ import type { Access } from "./driver.js";
 import { StorageRefused } from "./storage-errors.js";
 
 /** The SQLite connection that a migration step receives. A transaction is already open. */
-export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare">;
+export type MigrationConnection = Pick<BetterSqlite3.Database, "name" | "exec" | "prepare" | "unsafeMode">;
 
 /** Migrates a file from one version to the next. The first entry of {@link Schema.steps} starts from {@link Schema.oldest}. */
 export interface SchemaStep {
@@ -122,30 +122,10 @@ function tooNewMessage(path: string, found: number, known: number): string {
   );
 }
 
-/**
- * Added to `user_version` while a file has changes that are not merged into its index. Releases that would read the stale index refuse such
- * a file, because its schema appears to be too new. Without the mark, the same file has an ordinary schema version again.
- */
-const unmergedMark = 1000;
-
-/** Returns the file's schema version. */
+/** Returns the file's schema version. Up to state schema 5, 1000 was added while the key index lagged. */
 export function storedVersion(connection: BetterSqlite3.Database): number {
-  // Read only once, because another connection can change the mark at any time.
-  const version = userVersion(connection);
-  return version > unmergedMark ? version - unmergedMark : version;
-}
-
-export function isMarkedUnmerged(connection: BetterSqlite3.Database): boolean {
-  return userVersion(connection) > unmergedMark;
-}
-
-/** Sets or clears the mark as part of the current transaction. */
-export function markUnmerged(connection: BetterSqlite3.Database, isUnmerged: boolean): void {
-  connection.pragma(`user_version = ${storedVersion(connection) + (isUnmerged ? unmergedMark : 0)}`);
-}
-
-function userVersion(connection: BetterSqlite3.Database): number {
-  return Number(connection.pragma("user_version", { simple: true }));
+  const version = Number(connection.pragma("user_version", { simple: true }));
+  return version === 1005 ? 5 : version;
 }
 
 function isEmpty(connection: BetterSqlite3.Database): boolean {
@@ -158,9 +138,8 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
  */
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");
-  const mark = isMarkedUnmerged(connection) ? unmergedMark : 0;
   work();
-  connection.exec(`${setVersionSql(version + mark)}; COMMIT`);
+  connection.exec(`${setVersionSql(version)}; COMMIT`);
 }
 
 /** Returns SQL that sets the file's application ID and schema version. */

@@ -4,12 +4,15 @@
  */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
+import type { PutRequest, RequestOp, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Command } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
 import { anonymousCaller, type Caller, serverCaller } from "./auth/auth-types.js";
+import { inflate } from "./kv/compression.js";
+import { noBytes, type StoredValue } from "./kv/key-value-codec.js";
 import type { CommandBody, RequestId } from "./types.js";
 
-/** A decoded log entry. Bytes inside `body` are views into the entry's data. */
+/** A decoded log entry. Bytes inside `body` are views into the entry's data. Each put is a {@link StoredValue}. */
 export interface DecodedCommand {
   readonly request: RequestId;
   readonly caller: Caller;
@@ -18,10 +21,60 @@ export interface DecodedCommand {
   readonly span?: number;
 }
 
-export function encodeCommand(request: RequestId, body: CommandBody, caller: Caller = anonymousCaller): Uint8Array {
-  const { origin, boot, sequence } = request;
-  const command = { origin, boot, sequence: BigInt(sequence), caller: toWireCaller(caller), body };
+/** For each put of {@link listPuts}, its compressed value if it has one. */
+export type CompressedValues = readonly (Uint8Array | undefined)[];
+
+export function encodeCommand(
+  { origin, boot, sequence }: RequestId,
+  body: CommandBody,
+  caller: Caller = anonymousCaller,
+  values?: CompressedValues,
+): Uint8Array {
+  const compressed = values && { values: values.map((value) => value ?? noBytes) };
+  const remaining = values?.values();
+  const command = {
+    origin,
+    boot,
+    sequence: BigInt(sequence),
+    caller: toWireCaller(caller),
+    compressed,
+    body: remaining ? mapPuts(body, (put) => (remaining.next().value ? { ...put, value: noBytes } : put)) : body,
+  };
   return encoded((writer) => Command.encode(command, writer));
+}
+
+type Put = PutRequest & StoredValue;
+
+/** Returns the puts of a command, including those of both branches and of nested transactions. */
+export function listPuts(body: CommandBody): readonly Put[] {
+  const inOperation = ({ request }: RequestOp): readonly Put[] => {
+    if (request?.$case === "requestTxn") return listPuts({ $case: "txn", value: request.value });
+    return request?.$case === "requestPut" ? [request.value] : [];
+  };
+  if (body.$case === "txn") return [...body.value.success, ...body.value.failure].flatMap(inOperation);
+  return body.$case === "put" ? [body.value] : [];
+}
+
+/** Copies a command with other puts. Visits them in the order of {@link listPuts}. */
+function mapPuts(body: CommandBody, convert: (put: Put) => PutRequest): CommandBody {
+  const inOperation = ({ request }: RequestOp): RequestOp => {
+    if (request?.$case === "requestPut") return { request: { $case: "requestPut", value: convert(request.value) } };
+    return {
+      request: request?.$case === "requestTxn" ? { $case: "requestTxn", value: inTxn(request.value) } : request,
+    };
+  };
+  const inTxn = ({ compare, success, failure }: TxnRequest): TxnRequest => {
+    return { compare, success: success.map(inOperation), failure: failure.map(inOperation) };
+  };
+  if (body.$case === "txn") return { $case: "txn", value: inTxn(body.value) };
+  return body.$case === "put" ? { $case: "put", value: convert(body.value) } : body;
+}
+
+/** Returns an encoded command with all of its values inflated. */
+export function inflateCommand(data: Uint8Array): Uint8Array {
+  const { request, body, caller } = decodeCommand(data);
+  const plain = mapPuts(body, (put) => (put.compressed ? { ...put, value: inflate(put.compressed) } : put));
+  return encodeCommand(request, plain, caller);
 }
 
 /**
@@ -35,7 +88,8 @@ export function encodeTimeMark(
 ): Uint8Array {
   const caller = { user: "", authRevision: BigInt(mark.span), server: true };
   const body = { $case: "timeMark", value: { seconds: BigInt(mark.seconds) } } as const;
-  return encoded((writer) => Command.encode({ ...request, sequence: BigInt(request.sequence), caller, body }, writer));
+  const command = { ...request, sequence: BigInt(request.sequence), caller, compressed: undefined, body };
+  return encoded((writer) => Command.encode(command, writer));
 }
 
 function toWireCaller(caller: Caller): Command["caller"] {
@@ -70,8 +124,9 @@ const unknownCommandMessage =
  * diverge.
  */
 export function decodeCommand(data: Uint8Array): DecodedCommand {
-  const { origin, boot, sequence, caller, body } = Command.decode(new StrictReader(data));
+  const { origin, boot, sequence, caller, compressed, body } = Command.decode(new StrictReader(data));
   invariant(body !== undefined, unknownCommandMessage, { boot, sequence });
+  if (compressed !== undefined) attachValues(listPuts(body), compressed.values);
   const command = {
     request: { origin, boot, sequence: toSafeInteger(sequence) },
     caller: fromWireCaller(caller),
@@ -79,6 +134,11 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
   };
   const span = body.$case === "timeMark" && caller?.server === true ? toSafeInteger(caller.authRevision) : 0;
   return span === 0 ? command : { ...command, span };
+}
+
+function attachValues(puts: readonly Put[], values: readonly Uint8Array[]): void {
+  invariant(puts.length === values.length, "a command must list one compressed value for each put");
+  for (const [at, put] of puts.entries()) if (values[at]?.length !== 0) put.compressed = values[at];
 }
 
 export interface LeaseCommand {
@@ -89,14 +149,24 @@ export interface LeaseCommand {
 /** The field numbers of `lease_grant`, `lease_revoke` and `lease_checkpoint` in `Command`. */
 const leaseFields: ReadonlySet<number> = new Set([14, 15, 24]);
 
+const compressedField: ReadonlySet<number> = new Set([5]);
+
 /** Decodes a command that grants, revokes or checkpoints leases. Skips any other command, however large. */
 export function decodeLeaseCommand(data: Uint8Array): LeaseCommand | undefined {
+  return hasField(data, leaseFields) ? (decodeCommand(data) as LeaseCommand) : undefined;
+}
+
+export function hasCompressedValues(data: Uint8Array): boolean {
+  return hasField(data, compressedField);
+}
+
+function hasField(data: Uint8Array, fields: ReadonlySet<number>): boolean {
   for (const reader = new BinaryReader(data); reader.pos < reader.len; ) {
     const [field, wireType] = reader.tag();
-    if (leaseFields.has(field)) return decodeCommand(data) as LeaseCommand;
+    if (fields.has(field)) return true;
     reader.skip(wireType);
   }
-  return undefined;
+  return false;
 }
 
 /** Converts a protobuf integer to a `number`. No member writes values above 2^53. */

@@ -230,6 +230,10 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.meta.text("cluster_version"));
   }
 
+  savedBytes(): number {
+    return this.#store.read(() => this.#store.tables.meta.number("saved_bytes") ?? 0);
+  }
+
   downgradeTarget(): string | undefined {
     return this.#store.read(() => this.#store.tables.meta.text("downgrade_target"));
   }

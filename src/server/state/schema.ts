@@ -1,25 +1,37 @@
 /** The schema of a state file, and its migrations. */
-import type { Schema, SchemaStep } from "../sqlite/migrations.js";
+import { invariant } from "../../base/invariant.js";
+import { type KeyRow, keyChecksum, rowChecksum } from "../sqlite/checksum.js";
+import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
+import { dictionaryNumber } from "./kv/compression.js";
+import { dictionary } from "./kv/dictionary.js";
+
+const revisionTable = `CREATE TABLE rev(
+    id INTEGER PRIMARY KEY, prev INTEGER, del INTEGER NOT NULL, crc INTEGER NOT NULL, kv BLOB NOT NULL, size INTEGER
+  ) STRICT`;
+const spanTable = "moment_ms(first INTEGER PRIMARY KEY, span INTEGER NOT NULL, crc INTEGER NOT NULL) STRICT";
+const dictionaryTable = `CREATE TABLE dictionary(number INTEGER PRIMARY KEY, bytes BLOB NOT NULL) STRICT;
+  INSERT INTO dictionary VALUES (${dictionaryNumber}, x'${dictionary.toString("hex")}')`;
 
 /**
  * The tables of the latest schema:
  *
- * - `rev` (the MVCC history): one row per change, never updated. `id` is revision * 2^20 + the position within the revision. `prev` is the
+ * - `rev` (the MVCC history): one row per change. `id` is revision * 2^20 + the position within the revision. `prev` is the
  *   id of the key's previous change, which may have been compacted. `del` is 1 for a tombstone. `kv` is the encoded KeyValue. A tombstone's
- *   KeyValue has only key and mod_revision. `crc` is a checksum of all these columns.
+ *   KeyValue has only key and mod_revision. `crc` is a checksum of all these columns. If the value is compressed (see
+ *   kv/key-value-codec.ts), `size` is the length that `kv` would have otherwise. Only the inflation for a downgrade updates a row.
+ * - `dictionary`: the dictionaries of the compression, for other programs. litecd reads its built-in copy.
  * - `cur` (the key index): one row per key, which exists until the key's tombstone is compacted. `id` is the key's latest change in `rev`,
  *   `crt` is the create revision, and `ver` is the version. `lease` is the lease ID or 0. `dead` is 1 for a tombstone. While a member runs,
  *   `cur` may lack the changes after `indexed_revision` in `meta`.
- * - `young`: earlier releases kept some rows of `cur` here. It is emptied when the file is opened for writing, and remains so that those
- *   releases can still open the file.
  * - `meta`: named values such as applied_index, applied_term, revision, compact_revision, compact_cursor and cluster_id (8 bytes). It also
  *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version. A cluster created with `litecd init`
  *   also has trust and trust_version. A cluster with continuous backup has backup_timeline. A cluster that has moved has
- *   moved, which is the member ID of its alarm in decimal, a space, and the destination.
+ *   moved, which is the member ID of its alarm in decimal, a space, and the destination. saved_bytes is the sum of `size` minus the length of `kv`.
  * - `moment` (revision timestamps): each row covers the revisions from its `first` up to the next row's `first`. `time` is when those
  *   revisions were written, in Unix seconds (0 if unknown). Their author is either `user` or the expiry of `lease`. `doubt` is 1 if a clock
  *   was wrong or the time is unknown.
- * - `moment_ms` (created by timestamp-milliseconds.ts): millisecond precision for the timestamps. `span` packs a time interval into one
+ * - `moment_ms`: millisecond precision for the timestamps. `span` packs a time interval into one
  *   number: 100 * start (Unix ms) + length (ms). A length of 0 means until the end of the second.
  * - `lease`: `ttl` and `remaining` are in seconds. If `remaining` is 0, the lease has its full TTL.
  * - `member`, `removed` and `alarm`: IDs are 8 bytes, and URLs are JSON arrays. Removed members stay in `removed` permanently.
@@ -29,27 +41,22 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  * - `auth_permission`: `range_end` is empty for one key, a single 0 byte for an open-ended range, and otherwise an exclusive end. `type` is
  *   0 for READ, 1 for WRITE or 2 for READWRITE.
  *
- * In tables other than `rev`, `crc` is the row's checksum (see checksum.ts), or null if an older litecd wrote the row.
+ * In tables other than `rev` and `dictionary`, `crc` is the row's checksum (see checksum.ts), or null if an older litecd wrote the row.
  */
 const tables = `
-  CREATE TABLE rev(
-    id INTEGER PRIMARY KEY, prev INTEGER, del INTEGER NOT NULL, crc INTEGER NOT NULL, kv BLOB NOT NULL
-  ) STRICT;
+  ${revisionTable};
+  ${dictionaryTable};
   CREATE TABLE cur(
     key BLOB PRIMARY KEY NOT NULL, id INTEGER NOT NULL, crt INTEGER NOT NULL, ver INTEGER NOT NULL,
     lease INTEGER NOT NULL, dead INTEGER NOT NULL, crc INTEGER
   ) STRICT, WITHOUT ROWID;
   CREATE INDEX cur_lease ON cur(lease) WHERE lease <> 0;
-  CREATE TABLE young(
-    key BLOB PRIMARY KEY NOT NULL, id INTEGER NOT NULL, crt INTEGER NOT NULL, ver INTEGER NOT NULL,
-    lease INTEGER NOT NULL, dead INTEGER NOT NULL, crc INTEGER
-  ) STRICT, WITHOUT ROWID;
-  CREATE INDEX young_lease ON young(lease) WHERE lease <> 0;
   CREATE TABLE meta(k TEXT PRIMARY KEY NOT NULL, v ANY NOT NULL, crc INTEGER) STRICT, WITHOUT ROWID;
   CREATE TABLE moment(
     first INTEGER PRIMARY KEY, time INTEGER NOT NULL, doubt INTEGER NOT NULL, user TEXT NOT NULL, lease INTEGER NOT NULL, crc INTEGER
   ) STRICT;
   CREATE INDEX moment_time ON moment(time) WHERE doubt = 0;
+  CREATE TABLE ${spanTable};
   CREATE TABLE lease(id INTEGER PRIMARY KEY, ttl INTEGER NOT NULL, remaining INTEGER NOT NULL, crc INTEGER) STRICT;
   CREATE TABLE member(
     id BLOB PRIMARY KEY NOT NULL, name TEXT NOT NULL, peer_urls TEXT NOT NULL, client_urls TEXT NOT NULL,
@@ -103,4 +110,58 @@ const addTimestamps: SchemaStep = {
       CREATE INDEX moment_time ON moment(time) WHERE doubt = 0`),
 };
 
-export const stateSchema: Schema = { create: tables, oldest: 3, steps: [addStagingTable, addTimestamps] };
+/**
+ * Version 6 allows compressed values. It also drops `young`, and always has a complete `moment_ms`. Version 5 creates that table on demand,
+ * and records in `time_ms_until` up to which revision it is complete.
+ */
+const addCompression: SchemaStep = {
+  forward: (database) => {
+    assertStagedKeysIntact(database);
+    database.exec(`INSERT INTO cur(key, id, crt, ver, lease, dead, crc) SELECT key, id, crt, ver, lease, dead, crc FROM young;
+      DROP TABLE young; CREATE TABLE IF NOT EXISTS ${spanTable}; ${dictionaryTable}`);
+    const until = readMeta(database, "time_ms_until") ?? 0;
+    if (until < (readMeta(database, "revision") ?? 1)) {
+      database
+        .prepare("REPLACE INTO moment_ms(first, span, crc) VALUES (?, 0, ?)")
+        .run(until + 1, rowChecksum([until + 1, 0]));
+      database.exec("DELETE FROM meta WHERE k = 'time_ms'");
+    }
+    database.exec("DELETE FROM meta WHERE k = 'time_ms_until'");
+    // ALTER TABLE would read every row of a STRICT table. SQLite documents this way for changes that leave the rows as they are.
+    database.unsafeMode(true).exec("PRAGMA writable_schema = ON");
+    database.prepare("UPDATE sqlite_schema SET sql = ? WHERE name = 'rev'").run(revisionTable);
+    database.exec("PRAGMA writable_schema = RESET").unsafeMode(false);
+  },
+  downMigration: {
+    lastWithout: "3.8",
+    // The column `size` stays, and is null in all rows. Dropping it would rewrite the table.
+    back: (database) => {
+      const isReady = (readMeta(database, "saved_bytes") ?? readMeta(database, "indexed_revision")) === undefined;
+      invariant(isReady, "a state file must be inflated and merged before its downgrade");
+      addStagingTable.forward(database);
+      database.exec("DROP TABLE dictionary");
+      const row = ["time_ms_until", BigInt(readMeta(database, "revision") ?? 1)];
+      database.prepare("INSERT INTO meta(k, v, crc) VALUES (?, ?, ?)").run(...row, rowChecksum(row));
+    },
+  },
+};
+
+/** A damaged key would be inserted at the wrong position, where no lookup notices it. */
+function assertStagedKeysIntact(database: MigrationConnection): void {
+  const select = "SELECT key, id, crt AS createRevision, ver AS version, lease, dead, crc FROM young";
+  type Row = Omit<KeyRow, "dead"> & { readonly key: Buffer; readonly dead: bigint; readonly crc: bigint };
+  for (const row of database.prepare<[], Row>(select).safeIntegers().iterate()) {
+    if (Number(row.crc) !== keyChecksum(row.key, { ...row, dead: row.dead !== 0n }))
+      throw new StorageFailure("corrupt", `${database.name}: a key has a wrong checksum; replace this member`);
+  }
+}
+
+function readMeta(database: MigrationConnection, key: string): number | undefined {
+  return database.prepare<[string], number>("SELECT v FROM meta WHERE k = ?").pluck().get(key);
+}
+
+export const stateSchema: Schema = {
+  create: tables,
+  oldest: 3,
+  steps: [addStagingTable, addTimestamps, addCompression],
+};

@@ -12,6 +12,7 @@ import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth/auth-types.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
+import type { StoredKeyValue } from "./kv/key-value-codec.js";
 import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./time/timestamp-types.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
@@ -94,8 +95,10 @@ export interface ChangeCounts {
   /** Puts of keys that did not exist. */
   readonly creations: number;
   readonly deletes: number;
-  /** Total size of the keys and values of the puts. */
+  /** Total original size of the keys and values of the puts. */
   readonly putBytes: number;
+  /** The part of `putBytes` that compression saves. */
+  readonly savedBytes: number;
   /** Total size of the deleted keys. */
   readonly deleteBytes: number;
 }
@@ -129,7 +132,11 @@ export interface ChangePage {
 /** One put or delete. For a delete, `kv` has only key and mod_revision. */
 export interface Change {
   readonly kind: "put" | "delete";
+  /** Inflates a compressed value at the first access. Use `stored` for the other fields. */
   readonly kv: KeyValue;
+  readonly stored: StoredKeyValue;
+  /** Original size of the key and the value. */
+  readonly sizeBytes: number;
   /**
    * Reads the key-value pair that this change replaced. Returns undefined if there was none or it was compacted. The read is lazy, because
    * only watchers with prev_kv need the result.
@@ -332,6 +339,8 @@ export interface StateReader {
   moved(): Moved | undefined;
   /** The `memberVersion` that all members support, as x.y.0; undefined until a new cluster has agreed on a version. */
   clusterVersion(): string | undefined;
+  /** The bytes that compression saves in the stored history, as of the last SQLite commit. 0 if no value is compressed. */
+  savedBytes(): number;
   /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */
   downgradeTarget(): string | undefined;
   /** The number of times that the trust document has been set. */
@@ -412,6 +421,8 @@ export interface State {
   commit(): void;
   /** Merges up to `keysMax` recently changed keys into the key index. Returns the approximate number of keys left, 0 only if there are none. */
   mergeStep(keysMax: number): number;
+  /** Inflates the next compressed values, up to an original size of about `bytesMax`. */
+  inflateStep(bytesMax: number): void;
   /** Returns the number of frames in the SQLite WAL, or undefined while a transaction is open. */
   walFrames(): number | undefined;
   readonly reader: StateReader;

@@ -225,8 +225,8 @@ class BlockContent {
   }
 
   private addChange(change: BlockChange): void {
-    const { key, change: stored } = change.watched;
-    this.bytes += stored.kv.key.length + stored.kv.value.length;
+    const { key } = change.watched;
+    this.bytes += change.watched.change.sizeBytes;
     if (this.held?.admits(change.watched) === false) return;
     this.changes.push(change);
     const known = this.byKey.get(key);

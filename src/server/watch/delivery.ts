@@ -77,7 +77,7 @@ function* match(
     });
     heldBytes += referenceBytes * groups + (groups > 0 && isOmitted === true ? plainBytes(watched) : 0);
     if (heldBytes > limits.revisionBytesMax) return undefined;
-    if (budget.spend(costs.matchChange + costs.byte * (change.kv.key.length + change.kv.value.length))) yield;
+    if (budget.spend(costs.matchChange + costs.byte * change.sizeBytes)) yield;
   }
   return matches;
 }

@@ -51,7 +51,7 @@ export class HeldChanges {
    * oversized for every watcher that wants that kind.
    */
   private isForAsker(watched: WatchedChange): boolean {
-    const { kind, kv } = watched.change;
+    const { kind, stored: kv } = watched.change;
     if (!contains(this.asker.options.interval, watched.key)) return false;
     if (kv.modRevision !== this.askerBytes.revision) this.askerBytes = { revision: kv.modRevision, put: 0, delete: 0 };
     if (this.askerBytes[kind] > this.bytesMax) return false;

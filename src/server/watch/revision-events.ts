@@ -12,8 +12,8 @@ import { type Budget, costs, type Work } from "./work-queue.js";
 const eventOverheadBytes = 256;
 
 /** Returns the size of a change towards the limit, without its previous value. */
-export function plainBytes({ change: { kv } }: WatchedChange): number {
-  return eventOverheadBytes + kv.key.length + kv.value.length;
+export function plainBytes({ change }: WatchedChange): number {
+  return eventOverheadBytes + change.sizeBytes;
 }
 
 interface RevisionEventsOptions {
@@ -85,7 +85,7 @@ export class RevisionEvents {
     options: WatchOptions,
     budget: Budget,
   ): Work<NotAdded | undefined> {
-    const revision = rest[0]?.change.kv.modRevision;
+    const revision = rest[0]?.change.stored.modRevision;
     const shared = revision === undefined ? undefined : this.eventsOf(revision);
     if (shared !== undefined) this.retain(shared);
     try {
@@ -133,5 +133,5 @@ function limitedBytes(change: WatchedChange, { previousKv }: WatchOptions): numb
 }
 
 function eventName({ change, key }: WatchedChange, { previousKv }: WatchOptions): string {
-  return `${Number(previousKv)} ${change.kv.version} ${key}`;
+  return `${Number(previousKv)} ${change.stored.version} ${key}`;
 }

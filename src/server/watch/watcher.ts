@@ -88,7 +88,7 @@ export class WatchedChange {
 
   constructor(change: Change) {
     this.change = change;
-    this.key = keyText(change.kv.key);
+    this.key = keyText(change.stored.key);
   }
 
   /** Whether the watcher's filters let this change through. */
@@ -111,9 +111,8 @@ export class WatchedChange {
   /** Sets {@link previousBytes}, and returns the estimated cost. With `keeps`, a value that had to be read stays in memory. */
   measurePrevious(keeps: boolean): number {
     if (this.measuredBytes !== undefined) return 0;
-    const event = this.newEvent({ previousKv: true });
-    if (keeps) this.full = event;
-    this.measuredBytes = pairBytes(event.prevKv);
+    if (keeps) this.full = this.newEvent({ previousKv: true });
+    this.measuredBytes = pairBytes(keeps ? this.full?.prevKv : this.change.previous());
     return costs.readPrevious + costs.byte * this.measuredBytes;
   }
 

@@ -47,6 +47,7 @@ export interface InlineOptions {
 export interface InlineStateOptions extends InlineOptions {
   /** The data directory. */
   readonly dataDir: string;
+  readonly log?: Pick<LogStore, "recordCommit"> | undefined;
 }
 
 export function inlineLog(store: LogStore, options: InlineOptions): LogRunner {
@@ -82,6 +83,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     apply: (entries, done) => worker.perform(() => applyTimed(state, options, entries), done),
     commit: (done) => worker.perform(() => state.commit(), done),
     mergeStep: (keysMax, done) => worker.perform(() => timedMerge(nowMs, state, keysMax), done),
+    inflateStep: (bytesMax, done) => worker.perform(() => state.inflateStep(bytesMax), done),
     makeDurable: (done) => worker.perform(() => state.makeDurable(), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => state.check(rowsMax)), done),
     compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),
@@ -122,7 +124,12 @@ function exportTo(state: Pick<State, "exportTo">, path: string): StateSummary | 
   return catchExportFailure(() => state.exportTo(path)) ?? summarizeCopy(path);
 }
 
-function applyTimed(state: State, { clock, observer }: InlineOptions, entries: readonly Entry[]): readonly Applied[] {
+function applyTimed(
+  state: State,
+  { clock, observer, log }: InlineStateOptions,
+  entries: readonly Entry[],
+): readonly Applied[] {
+  log?.recordCommit(entries.at(-1)?.index ?? 0);
   if (observer === undefined) return state.apply(entries);
   const startedMs = clock.monotonicMs();
   const stopwatch = new Stopwatch(() => clock.monotonicMs());

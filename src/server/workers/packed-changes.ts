@@ -2,18 +2,19 @@
  * Packs the changes of one revision into a buffer for another thread. The changes are unpacked only when they are iterated. Deleting a
  * million keys therefore costs the main thread nothing unless there are watchers.
  */
-import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import { noBytes, type StoredKeyValue } from "../state/kv/key-value-codec.js";
 import { revisionId } from "../state/kv/revision-table.js";
 import { type PreviousReader, StoredChange } from "../state/kv/writes.js";
 import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
 import type { SlotReader, SlotSize, SlotWriter } from "./transfer-buffer.js";
 
 /** Number of 8-byte slots for the counts: one per field of {@link ChangeCounts}, and one for `isOmitted`. */
-const countSlots = 6;
-/** Slots per change: deletion flag, key length, value length, create revision, version and lease. */
+const countSlots = 7;
+/** Slots per change: form, key length, stored length of the value, create revision, version and lease. */
 const changeSlots = 6;
+const forms = { plain: 0, deleted: 1, compressed: 2 } as const;
 
-const noChanges: ChangeCounts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+const noChanges: ChangeCounts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, savedBytes: 0, deleteBytes: 0 };
 
 export function packedSize(changes: AppliedChanges | undefined): SlotSize {
   const { slots, bytes } = sizeOfChanges(
@@ -22,23 +23,24 @@ export function packedSize(changes: AppliedChanges | undefined): SlotSize {
   return { slots: countSlots + slots, bytes };
 }
 
-function sizeOfChanges({ puts, deletes, putBytes, deleteBytes }: ChangeCounts): SlotSize {
-  return { slots: (puts + deletes) * changeSlots, bytes: putBytes + deleteBytes };
+function sizeOfChanges({ puts, deletes, putBytes, savedBytes, deleteBytes }: ChangeCounts): SlotSize {
+  return { slots: (puts + deletes) * changeSlots, bytes: putBytes - savedBytes + deleteBytes };
 }
 
 export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undefined): void {
-  const { puts, creations, deletes, putBytes, deleteBytes } = changes?.counts ?? noChanges;
-  for (const count of [puts, creations, deletes, putBytes, deleteBytes]) writer.number(count);
+  const { puts, creations, deletes, putBytes, savedBytes, deleteBytes } = changes?.counts ?? noChanges;
+  for (const count of [puts, creations, deletes, putBytes, savedBytes, deleteBytes]) writer.number(count);
   writer.number(changes?.isOmitted === true ? 1 : 0);
-  for (const { kind, kv } of changes?.changes ?? []) {
-    writer.number(kind === "delete" ? 1 : 0);
+  for (const { kind, stored: kv } of changes?.changes ?? []) {
+    const value = kv.compressed ?? kv.value;
+    writer.number(kind === "delete" ? forms.deleted : value === kv.value ? forms.plain : forms.compressed);
     writer.number(kv.key.length);
-    writer.number(kv.value.length);
+    writer.number(value.length);
     writer.id(kv.createRevision);
     writer.id(kv.version);
     writer.id(kv.lease);
     writer.bytes(kv.key);
-    writer.bytes(kv.value);
+    writer.bytes(value);
   }
 }
 
@@ -55,6 +57,7 @@ export function readChanges(
     creations: reader.number(),
     deletes: reader.number(),
     putBytes: reader.number(),
+    savedBytes: reader.number(),
     deleteBytes: reader.number(),
   };
   if (reader.number() === 1) return { revision, counts, changes: [], isOmitted: true };
@@ -85,15 +88,19 @@ class PackedChanges implements Iterable<Change> {
     const reader = this.#start.clone();
     const modRevision = BigInt(revision);
     for (let position = 0; position < length; position += 1) {
-      const kind = reader.number() === 1 ? "delete" : "put";
+      const form = reader.number();
       const keyBytes = reader.number();
       const valueBytes = reader.number();
       const createRevision = reader.id();
       const version = reader.id();
       const lease = reader.id();
       const key = reader.bytes(keyBytes);
-      const kv: KeyValue = { key, createRevision, modRevision, version, value: reader.bytes(valueBytes), lease };
-      yield new StoredChange(kind, kv, revisionId(revision, position), previous);
+      const value = reader.bytes(valueBytes);
+      const kv: StoredKeyValue =
+        form === forms.compressed
+          ? { key, createRevision, modRevision, version, value: noBytes, lease, compressed: value }
+          : { key, createRevision, modRevision, version, value, lease };
+      yield new StoredChange(form === forms.deleted ? "delete" : "put", kv, revisionId(revision, position), previous);
     }
   }
 }

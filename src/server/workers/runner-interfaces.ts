@@ -46,7 +46,7 @@ export interface StateRunner {
   readonly reader: StateReader;
   /** Name of the file that is open. */
   readonly file: string;
-  /** Calls `done` with one result per entry once all entries are applied. */
+  /** Calls `done` with one result per entry once all entries are applied. The entries must have been submitted to the log runner. */
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
   /** While another thread is executing an `apply`, returns the age of that call. Returns 0 if it is only waiting, as for the log. */
   applyingMs?(): number;
@@ -56,6 +56,8 @@ export interface StateRunner {
   commit(done: () => void): void;
   /** Merges up to `keysMax` recently changed keys into the key index. */
   mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void;
+  /** See `State.inflateStep`. */
+  inflateStep(bytesMax: number, done: () => void): void;
   /** Makes everything applied so far durable, and calls `done` with the applied index. */
   makeDurable(done: (appliedIndex: number) => void): void;
   /** Rereads some rows and checks their consistency with the rest of the state. */

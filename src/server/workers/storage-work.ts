@@ -49,7 +49,7 @@ export function summarizeCopy(path: string): StateSummary {
 }
 
 /** Returns the total size of the entries' data, which metrics report as bytes written. */
-export function batchBytes(batch: LogBatch): number {
+export function batchBytes(batch: Pick<LogBatch, "entries">): number {
   return batch.entries.reduce((sum, { data }) => sum + data.byteLength, 0);
 }
 

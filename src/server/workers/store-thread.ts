@@ -6,6 +6,7 @@
  * applying an entry may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
  * The log does not wait for a long apply, which pauses regularly to serve it. Elections and commits depend on that.
  */
+
 import type { Entry } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft-log/types.js";
@@ -21,11 +22,12 @@ import {
   type TimedCheck,
 } from "./runner-interfaces.js";
 import { Stopwatch } from "./stopwatch.js";
-import { timedCheck, timedMerge } from "./storage-work.js";
+import { batchBytes, timedCheck, timedMerge } from "./storage-work.js";
 import { Pipeline } from "./sync-apply-pipeline.js";
 import { Deferred, Transferred } from "./thread-link.js";
 import { opened, serve, type ThreadServer } from "./thread-server.js";
-import { buffersOf, isParcel, type Parcel, parcelBytes } from "./transfer-buffer.js";
+import { buffersOf, isParcel, type Parcel } from "./transfer-buffer.js";
+import { UnappliedEntries } from "./unapplied-entries.js";
 
 /** A log batch or the log's initial state, in the form that is sent between threads. `entries` were packed by `packEntries`. */
 type Packed<T> = Omit<T, "entries"> & { readonly entries: Parcel };
@@ -42,6 +44,7 @@ let recent: RecentMemory | undefined;
 let activity: Int32Array | undefined;
 /** When the current run of consecutive applies has to serve the log. */
 let logDueMs: number | undefined;
+const unapplied = new UnappliedEntries();
 const readPoints = new Map<number, HeldReadPoint>();
 
 /** Queues work on the state. Work runs in submission order, and waits until the log is durable up to `index`. */
@@ -112,6 +115,7 @@ function apply(entries: readonly Entry[]): AppliedReply {
   const stopwatch = new Stopwatch(nowMs, serveLogIfDue);
   logDueMs ??= startedMs + logWaitMsMax;
   Atomics.store(opened(activity), 0, storeActivity.applying);
+  opened(log).recordCommit(entries.at(-1)?.index ?? 0);
   const applied = opened(state).apply(entries, stopwatch);
   Atomics.store(opened(activity), 0, storeActivity.other);
   if (!opened(pipeline).hasRunnableWork()) logDueMs = undefined;
@@ -124,6 +128,7 @@ function apply(entries: readonly Entry[]): AppliedReply {
 /** Responds with the time until the batch is durable, in ms. */
 function append(batch: LogBatch): Deferred<number> {
   const startedMs = nowMs();
+  unapplied.appended(batch.entries);
   return new Deferred((respond, fail) =>
     opened(pipeline).append(batch, (failure) => (failure === undefined ? respond(nowMs() - startedMs) : fail(failure))),
   );
@@ -157,10 +162,11 @@ const handlers = {
     ({ recent, activity } = options);
     return written(undefined);
   },
-  apply: (packed: Parcel): AppliedReply | Promise<AppliedReply> => {
-    const entries = unpackEntries(packed);
-    const index = entries.at(-1)?.index ?? 0;
-    const isQuick = parcelBytes(packed) <= quickBytesMax && opened(pipeline).canRunAtOnce(index);
+  /** `range` has the first and the last index, because a string is the cheapest message. */
+  apply: (range: `${number} ${number}`): AppliedReply | Promise<AppliedReply> => {
+    const [from = 0, index = 0] = range.split(" ").map(Number);
+    const entries = unapplied.take(from, index, opened(log));
+    const isQuick = batchBytes({ entries }) <= quickBytesMax && opened(pipeline).canRunAtOnce(index);
     return isQuick ? opened(pipeline).run(() => apply(entries)) : enqueueStateWork(() => apply(entries), index);
   },
   commit: (): Promise<Written<void>["pages"]> =>
@@ -170,6 +176,8 @@ const handlers = {
     }),
   mergeStep: (keysMax: number): Promise<Written<MergeProgress>> =>
     enqueueStateWork(() => written(timedMerge(nowMs, opened(state), keysMax))),
+  inflateStep: (bytesMax: number): Promise<Written<void>> =>
+    enqueueStateWork(() => written(opened(state).inflateStep(bytesMax))),
   makeDurable: (): Promise<number> => enqueueStateWork(() => opened(state).makeDurable()),
   checkpoint: (part: CheckpointPart): Promise<void> => enqueueStateWork(() => opened(state).checkpoint(part)),
   /** Opens a read point, a read transaction that holds one view of the state. */
@@ -191,7 +199,11 @@ const handlers = {
     }),
   // The log already records the new file name, so the commit callback has nothing to do.
   switchFile: (file: string): Promise<Written<void>> =>
-    enqueueStateWork(() => written(opened(state).switchFile(file, () => undefined))),
+    enqueueStateWork(() => {
+      opened(state).switchFile(file, () => undefined);
+      unapplied.discardThrough(opened(state).reader.appliedIndex());
+      return written(undefined);
+    }),
 };
 
 export type StoreWork = typeof handlers;

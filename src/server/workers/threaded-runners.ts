@@ -37,10 +37,11 @@ import type {
 } from "./runner-interfaces.js";
 import { storeActivity } from "./runner-interfaces.js";
 import { StateFileOwner } from "./state-file-owner.js";
+import { batchBytes } from "./storage-work.js";
 import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import { loadLog, threadedLog } from "./threaded-log.js";
-import { buffersOf, parcelBytes } from "./transfer-buffer.js";
+import { buffersOf } from "./transfer-buffer.js";
 import { Checkpoints } from "./wal-checkpoints.js";
 import { WriteBack } from "./write-back.js";
 
@@ -199,26 +200,20 @@ class ThreadedState implements StateRunner {
   }
 
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
-    const packed = packEntries(entries);
     const nowMs = performance.now();
     this.appliesMs.push(nowMs);
-    this.copyPolicy.applied(parcelBytes(packed), nowMs);
-    this.threads.store.call(
-      "apply",
-      packed,
-      (response) => {
-        this.appliesMs.shift();
-        const { applied, durationMs, times, pages, tables } = unpackApplied(response, this.handle);
-        const batch = this.wrote({ result: applied, pages, tables });
-        this.observer?.stateApplied({ entries, durationMs, times });
-        const changesAccess = batch.some(
-          ({ auth, result }) => auth !== undefined || (result.kind === "ok" && result.response.kind === "alarm"),
-        );
-        this.handle.invalidate(changesAccess ? "auth" : "no auth");
-        done(batch);
-      },
-      buffersOf(packed),
-    );
+    this.copyPolicy.applied(batchBytes({ entries }), nowMs);
+    this.threads.store.call("apply", `${entries[0]?.index ?? 1} ${entries.at(-1)?.index ?? 0}`, (response) => {
+      this.appliesMs.shift();
+      const { applied, durationMs, times, pages, tables } = unpackApplied(response, this.handle);
+      const batch = this.wrote({ result: applied, pages, tables });
+      this.observer?.stateApplied({ entries, durationMs, times });
+      const changesAccess = batch.some(
+        ({ auth, result }) => auth !== undefined || (result.kind === "ok" && result.response.kind === "alarm"),
+      );
+      this.handle.invalidate(changesAccess ? "auth" : "no auth");
+      done(batch);
+    });
   }
 
   commit(done: () => void): void {
@@ -231,6 +226,13 @@ class ThreadedState implements StateRunner {
 
   mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void {
     this.threads.store.call("mergeStep", keysMax, (written) => done(this.wrote(written)));
+  }
+
+  inflateStep(bytesMax: number, done: () => void): void {
+    this.threads.store.call("inflateStep", bytesMax, (written) => {
+      this.wrote(written);
+      done();
+    });
   }
 
   /** Takes note of what the store thread's work has changed, and returns the work's result. */

@@ -60,7 +60,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     state: slowCopies(
       member,
       process,
-      inlineState(state, { ...runner, dataDir: dir, defer: delayed(member, process, tuning.applyMs) }),
+      inlineState(state, { ...runner, dataDir: dir, log, defer: delayed(member, process, tuning.applyMs) }),
     ),
     clock,
     random,

@@ -6,12 +6,14 @@
  * The exception is a cluster whose older members need an older schema. The snapshot is then read from a copy that is converted to that
  * schema. An "image" is the data of one snapshot, whether it comes from a read point or from a converted copy.
  */
+
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../../proto/status.js";
 import { errorIfAborted, pause } from "../../../base/async/cancellation.js";
 import { pace, RateLimiter } from "../../../base/files/pacing.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
+import { copyBytesMax } from "../../maintenance/inflation.js";
 import type { StateUpkeep } from "../../maintenance/state-upkeep.js";
 import type { RaftCore } from "../../raft/core.js";
 import { type DiskSpace, freeBytesMin } from "../../space/policy/disk-thresholds.js";
@@ -170,7 +172,7 @@ export class SnapshotSource {
     const { state, diskSpace, dataDir } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
-    const neededBytes = state.reader.size().inUseBytes + freeBytesMin(space);
+    const neededBytes = copyBytesMax(state.reader) + freeBytesMin(space);
     if (space.freeBytes >= neededBytes) return;
     throw new SnapshotCancelled(
       "not enough disk space for a snapshot: the state must be copied and converted to the older cluster version, " +

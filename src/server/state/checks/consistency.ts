@@ -10,7 +10,7 @@ import { crc32, type KeyRow } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { SnapshotTables, type StateTables } from "../file/state-tables.js";
 import { type KeyRef, keyColumns, type StoredKeyRow } from "../index/key-table.js";
-import { decodePair } from "../kv/key-value-codec.js";
+import { decodeStored, plainPairBytes } from "../kv/key-value-codec.js";
 import { follows, idMax, revisionId, revisionOf, type StoredRevision } from "../kv/revision-table.js";
 import { contiguousHistoryStart } from "../kv/watch-history.js";
 
@@ -40,6 +40,9 @@ export function checkConsistency(database: Database): void {
     checkSmallTables(tables, bounds);
     const balance = new ReferenceBalance();
     checkChanges(tables, bounds, balance);
+    // No checksum covers the column `size`.
+    const [sizes] = database.rawStatement<[], [number]>("SELECT total(size - octet_length(kv)) FROM rev").get() ?? [];
+    assertConsistent(sizes === (tables.meta.number("saved_bytes") ?? 0), () => "the sizes of its values are wrong");
     checkKeys(database, tables, bounds, balance);
     assertConsistent(balance.isZero(), () => describeImbalance(database));
   });
@@ -134,15 +137,17 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
 }
 
-function checkChanges({ revisions }: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
+function checkChanges({ revisions, meta }: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
   let preceding = bounds.contiguousFrom - 1n;
+  let savedBytes = 0;
   // A damaged id can be negative.
   for (const { id, previous, kv } of revisions.between(-idMax - 1n, idMax)) {
     if (id >= bounds.contiguousFrom) {
       assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
       preceding = id;
     }
-    const { key, version } = decodePair(kv);
+    const { key, version } = decodeStored(kv);
+    savedBytes += plainPairBytes(kv) - kv.length;
     const keyHash = crc32(key);
     balance.add(keyHash, id, 1);
     if (previous === 0n) continue;
@@ -150,6 +155,7 @@ function checkChanges({ revisions }: StateTables, bounds: HistoryBounds, balance
       mustKeepPrevious(bounds, { id, previous, version }) || (id >= bounds.sweptUntil && revisions.has(previous));
     if (isStored) balance.add(keyHash, previous, -1);
   }
+  assertConsistent(savedBytes === (meta.number("saved_bytes") ?? 0), () => "its count of compressed bytes is wrong");
 }
 
 /**
@@ -206,7 +212,7 @@ export function checkLease({ leases }: StateTables, { convertedRevision }: Histo
 export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyRef): StoredRevision {
   const change = revisions.find(row.id);
   if (change === undefined) throw new Inconsistent(danglingKeyMessage(row.id));
-  const pair = decodePair(change.kv);
+  const pair = decodeStored(change.kv);
   const same =
     change.deleted === row.dead &&
     Buffer.compare(pair.key, row.key) === 0 &&

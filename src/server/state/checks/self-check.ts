@@ -15,7 +15,7 @@ import type { CheckStep } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { KeyRef } from "../index/key-table.js";
-import { decodeKey, decodePair } from "../kv/key-value-codec.js";
+import { decodeKey, decodeStored } from "../kv/key-value-codec.js";
 import { follows, revisionOf, type StoredRevision } from "../kv/revision-table.js";
 import {
   assertConsistent,
@@ -160,7 +160,7 @@ export class SelfCheck {
   /** Checks a change against its key's row and against the key's previous change. Returns the size of the previous change in bytes. */
   #checkLinks({ id, previous, kv }: StoredRevision, bounds: HistoryBounds): number {
     const { keys, revisions } = this.#source.tables;
-    const { key, version } = decodePair(kv);
+    const { key, version } = decodeStored(kv);
     const change = (): string => `a change at revision ${revisionOf(id)}`;
     assertConsistent(
       (keys.get(key)?.id ?? 0n) >= id,

@@ -36,8 +36,8 @@ export type MetaNumber =
   | "time_waiting"
   /** The millisecond timestamp for new revisions, as a packed `TimeSpan`; 0 if there is none. */
   | "time_ms"
-  /** The `moment_ms` table is complete up to this revision. */
-  | "time_ms_until"
+  /** The bytes that compression saves in `rev`. Exists only while a value is compressed. */
+  | "saved_bytes"
   /** These three and `merge_key` exist only while the key index lags; see index/index-lag.ts. */
   | "indexed_revision"
   | "merge_revision"

@@ -25,15 +25,9 @@ import { privateRecentMemory, type RecentMemory } from "../index/memory.js";
 import { WriterSlots } from "../index/writer-slots.js";
 import { smallTables, stateSchema } from "../schema.js";
 import type { CheckpointPart, HeldReadPoint, StateSize } from "../types.js";
-import {
-  databaseSize,
-  openReadOnly,
-  SnapshotTables,
-  type StateSource,
-  type StateTables,
-  withIdleFile,
-} from "./state-tables.js";
+import { databaseSize, openReadOnly, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
 import { StateWriter } from "./state-writer.js";
+import { ValueConversion } from "./value-conversion.js";
 
 export interface StateStoreOptions {
   readonly dir: string;
@@ -276,7 +270,7 @@ export class StateStore implements StateSource {
     database.resetWal("RESTART", truncateWaitMs);
     if (database.pendingWalFrames() > 0) return;
     // SQLite restarts the WAL with the next write, so rewrite the file's header without changing it.
-    this.write(() => database.markUnmergedChanges(database.hasUnmergedChanges()));
+    this.write(() => database.touch());
   }
 
   /**
@@ -330,7 +324,7 @@ export class StateStore implements StateSource {
 
   /**
    * Writes a copy of the state, without free pages, to `path`, which must not exist. The copy is durable on return, and its key
-   * index is up to date. Its schema is downgraded to match the cluster version, so that every member can read the copy.
+   * index is up to date. Its values are compressed or inflated, and its schema is downgraded, to match the cluster version.
    *
    * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
    * be read.
@@ -344,9 +338,13 @@ export class StateStore implements StateSource {
     }
     try {
       if (this.#access instanceof StateWriter) this.#access.commit();
-      this.#database.vacuumInto(path, throttle);
-      mergeStateFile(path, throttle);
       const release = this.read(() => this.tables.meta.text("cluster_version"));
+      const conversion = release === undefined ? undefined : new ValueConversion(this.tables.revisions, release);
+      this.#database.vacuumInto(path, throttle, conversion);
+      finishStateFile(path, (copy) => {
+        if (conversion?.savedBytes) copy.write(() => copy.writer.addSavedBytes(conversion.savedBytes));
+        copy.mergeInSteps(throttle);
+      });
       if (release !== undefined) downgradeFile(release, path, stateSchema);
       // Closing a converted copy leaves its WAL behind if there is no space for the checkpoint.
       if (hasWal(path)) throw new StorageFailure("full", `${path}: the disk is full`);
@@ -379,22 +377,21 @@ export class StateStore implements StateSource {
   }
 }
 
-/** Brings the key index of a file up to date. No other connection may have the file open. The change is durable on return. */
-export function mergeStateFile(path: string, throttle?: Throttle): void {
-  if (!withIdleFile(path, { cacheSizeKib: 100, older: "read" }, hasUnmergedChanges)) return;
-  const recent = privateRecentMemory();
-  const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "copy", recent });
+/** Runs `work` on a file that no other connection has open, and merges its key index. The changes are durable on return. */
+export function finishStateFile(path: string, work: (store: StateStore) => void): void {
+  const store = new StateStore({
+    dir: dirname(path),
+    file: basename(path),
+    mode: "copy",
+    recent: privateRecentMemory(),
+  });
   try {
-    store.mergeInSteps(throttle);
+    work(store);
   } catch (error) {
     store.abandon();
     throw error;
   }
   store.close();
-}
-
-function hasUnmergedChanges(database: Database): boolean {
-  return database.read(() => database.hasUnmergedChanges());
 }
 
 function openDatabase(path: string, { mode, isBulkLoad, unsafeNoFsync, onFailure }: StateStoreOptions): Database {

@@ -88,10 +88,6 @@ export class SnapshotTables {
   /** `memory` is shared with the writing connection, if there is one. */
   constructor(database: Database, memory: RecentMemory | undefined) {
     this.#database = database;
-    // A file from an earlier release may have keys in `young`. Only a writer can move them, so read both tables as one.
-    if (database.read(() => database.statement("SELECT 1 FROM young LIMIT 1").get()) !== undefined) {
-      database.createTemporaryView("cur", "SELECT * FROM main.cur UNION ALL SELECT * FROM young");
-    }
     this.tables = openTables(database);
     const { meta, revisions, recent: view } = this.tables;
     this.recent = new RecentReader({ database, meta, revisions, view, memory, file: basename(database.path) });

@@ -2,10 +2,12 @@
 import { basename } from "node:path";
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { Database } from "../../sqlite/database.js";
+import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { PendingCounters } from "../index/pending-rows.js";
 import { RecentWriter } from "../index/writer.js";
 import type { WriterSlots } from "../index/writer-slots.js";
-import type { StoredRevision } from "../kv/revision-table.js";
+import { plainPair, plainPairBytes } from "../kv/key-value-codec.js";
+import { idMax, type StoredRevision } from "../kv/revision-table.js";
 import { openTables, type StateTables } from "./state-tables.js";
 
 /** Keys per transaction when the whole index is merged. Committing in between lets SQLite checkpoint its WAL. */
@@ -17,6 +19,10 @@ export class StateWriter {
   readonly tables: StateTables;
   readonly #database: Database;
   readonly #recent: RecentWriter;
+  /** The change of `saved_bytes` since the last commit. */
+  #newSavedBytes = 0;
+  /** No change before this id is compressed. */
+  #inflatedUntil = 0n;
   /** Saves the state that is held in memory between commits. */
   beforeCommit: () => void = () => undefined;
 
@@ -26,13 +32,41 @@ export class StateWriter {
     this.tables = openTables(database);
     const { meta, revisions, storedKeys: stored, recent: view } = this.tables;
     this.#recent = new RecentWriter({ database, meta, revisions, stored, view, slots, file: basename(database.path) });
-    if (database.read(() => stored.hasStagedKeys())) database.write(() => stored.moveStagedKeys());
     if (database.read(() => this.#recent.open())) this.write(() => this.#recent.recover());
   }
 
   /** The revision up to which the key index is complete. Infinity if it does not lag. */
   get indexedRevision(): number {
     return this.#recent.indexedRevision;
+  }
+
+  /** The bytes that compression saves in the history. */
+  get savedBytes(): number {
+    return (this.tables.meta.number("saved_bytes") ?? 0) + this.#newSavedBytes;
+  }
+
+  /** Accounts for a change of {@link StateWriter.savedBytes}. Must be called inside a write transaction. */
+  addSavedBytes(bytes: number): void {
+    this.#newSavedBytes += bytes;
+  }
+
+  /** Inflates the next changes, up to an original size of about `bytesMax`, and commits. Returns whether any value is still compressed. */
+  inflateStep(bytesMax: number): boolean {
+    const { revisions } = this.tables;
+    return this.write(() => {
+      let bytes = 0;
+      for (const change of revisions.between(this.#inflatedUntil, idMax)) {
+        const kv = plainPair(change.kv);
+        if (kv !== change.kv) revisions.rewrite(change, kv);
+        this.#newSavedBytes -= kv.length - change.kv.length;
+        this.#inflatedUntil = change.id + 1n;
+        bytes += kv.length;
+        if (bytes >= bytesMax) return this.savedBytes !== 0;
+      }
+      if (this.savedBytes === 0) return false;
+      const problem = "its count of compressed bytes is wrong; replace this member";
+      throw new StorageFailure("corrupt", `${this.#database.path}: ${problem}`);
+    });
   }
 
   /** Runs `work` and commits, together with all uncommitted batches. Any exception makes the file unusable. */
@@ -53,6 +87,8 @@ export class StateWriter {
   #finishing<T>(work: () => T): T {
     const result = this.tables.storedKeys.write(work);
     this.beforeCommit();
+    if (this.#newSavedBytes !== 0) this.tables.meta.putOrRemove("saved_bytes", this.savedBytes || undefined);
+    this.#newSavedBytes = 0;
     this.#recent.beforeCommit();
     return result;
   }
@@ -86,6 +122,7 @@ export class StateWriter {
     const { id, previous, deleted, kv } = change;
     this.#database.onProgress?.();
     const checksum = this.tables.revisions.insert(change);
+    this.#newSavedBytes += plainPairBytes(kv) - kv.length;
     this.#recent.inserted(change);
     this.#recent.record({
       key,

@@ -6,7 +6,7 @@ import { crc32 } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { MetaTable } from "../file/small-tables.js";
-import { decodePair } from "../kv/key-value-codec.js";
+import { decodeStored } from "../kv/key-value-codec.js";
 import { follows, type RevisionTable, revisionId, revisionOf } from "../kv/revision-table.js";
 import type { KeyChange } from "./memtable.js";
 
@@ -49,19 +49,16 @@ export function readVerifiedLag({ database, meta, revisions }: LagSource): Index
   const fail = (problem: string): never => {
     throw new StorageFailure("corrupt", `${database.path}: ${problem}; replace this member`);
   };
-  const lag = readLag({ meta });
-  if (database.hasUnmergedChanges() !== (lag !== undefined)) {
-    fail("its header and its metadata disagree on whether the key index is up to date");
-  }
-  if (lag === undefined) return undefined;
   meta.verify();
+  const lag = readLag({ meta });
+  if (lag === undefined)
+    return meta.number("lag_checksum") === undefined ? undefined : fail("its record of unmerged changes is incomplete");
   const { checksum } = withChecksum(lag, revisions.countFrom(revisionId(lag.indexedRevision + 1, 0)));
   return checksum === lag.checksum ? lag : fail("its most recent changes do not match their checksum");
 }
 
 /** Replaces the stored record `before` with `lag`. Must be called inside a write transaction. */
-export function writeLag({ database, meta }: LagSource, before: IndexLag | undefined, lag: IndexLag | undefined): void {
-  if ((before === undefined) !== (lag === undefined)) database.markUnmergedChanges(lag !== undefined);
+export function writeLag({ meta }: LagSource, before: IndexLag | undefined, lag: IndexLag | undefined): void {
   if (lag?.indexedRevision !== before?.indexedRevision) meta.putOrRemove("indexed_revision", lag?.indexedRevision);
   if (lag?.merge?.revision !== before?.merge?.revision) meta.putOrRemove("merge_revision", lag?.merge?.revision);
   if (lag?.merge?.key !== before?.merge?.key) meta.putOrRemove("merge_key", lag?.merge?.key);
@@ -74,7 +71,7 @@ export function* changesBetween(revisions: RevisionTable, after: number, through
   for (const { id, previous, deleted, kv } of revisions.between(preceding + 1n, revisionId(through + 1, 0))) {
     if (!follows(id, preceding)) revisions.missing(preceding + 1n);
     preceding = id;
-    const { key, createRevision, version, lease } = decodePair(kv);
+    const { key, createRevision, version, lease } = decodeStored(kv);
     yield { key, row: { id, createRevision, version, lease, dead: deleted }, previous, pairBytes: kv.length };
   }
   if (revisionOf(preceding) < through) revisions.missing(revisionId(through, 0));

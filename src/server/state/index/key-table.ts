@@ -185,20 +185,6 @@ export class KeyTable {
     this.#gaps.clear();
   }
 
-  /**
-   * Empties `young`, the table in which earlier releases staged new keys. The checksums are verified first, because a damaged key would be
-   * inserted at the wrong position.
-   */
-  moveStagedKeys(): void {
-    for (const row of this.#all<StoredKeyRow>(keySql.staged)) this.checked(row);
-    this.#database.statement(keySql.moveStaged).run();
-    this.#database.statement("DELETE FROM young").run();
-  }
-
-  hasStagedKeys(): boolean {
-    return this.#all("SELECT 1 FROM young LIMIT 1").length > 0;
-  }
-
   /** Returns the first `keysMax` keys at or after `from` that are attached to a lease, in byte order. */
   ofLease(lease: bigint, from: Uint8Array, keysMax: number): readonly KeyRef[] {
     // A damaged row would be just before or after the rows that are found, so verify those neighbours. See `assertAbsent`.
@@ -264,8 +250,6 @@ export const keySql = {
   put: (values: string): string => `INSERT OR FAIL INTO cur(${columns}) VALUES ${values} ON CONFLICT(key) DO UPDATE
     SET id = excluded.id, crt = excluded.crt, ver = excluded.ver, lease = excluded.lease, dead = excluded.dead, crc = excluded.crc`,
   removeDeleted: "DELETE FROM cur WHERE key = ? AND id = ? AND dead = 1",
-  staged: `SELECT ${keyColumns} FROM young c`,
-  moveStaged: `INSERT INTO cur(${columns}) SELECT ${columns} FROM young ORDER BY key`,
 } as const;
 
 /** Corruption can change a value's type. */

@@ -4,7 +4,7 @@
  */
 import { status, WireError } from "../../../../proto/status.js";
 import type { StateStore } from "../file/state-file-connection.js";
-import { decodePair } from "./key-value-codec.js";
+import { decodeStored } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import { revisionId, revisionOf } from "./revision-table.js";
 
@@ -64,6 +64,7 @@ export function compactStep(
       return nothingLeft;
     }
     const touched = timestamps.touched(first, last);
+    if (store.writer.savedBytes > 0) store.writer.addSavedBytes(-revisions.savedByPrevious(first, last));
     const previous = revisions.dropPrevious(first, last);
     const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
     for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
@@ -78,7 +79,7 @@ export function compactStep(
  * tombstones.
  */
 function dropTombstones({ tables: { revisions, storedKeys } }: StateStore, first: bigint, end: bigint): number {
-  for (const { id, kv } of revisions.tombstones(first, end)) storedKeys.removeDeleted(decodePair(kv).key, id);
+  for (const { id, kv } of revisions.tombstones(first, end)) storedKeys.removeDeleted(decodeStored(kv).key, id);
   return revisions.dropTombstones(first, end);
 }
 

@@ -1,6 +1,6 @@
 /** Changes in the form in which etcd stores them, for HashKV and for snapshots in etcd's format. */
 import type { StateSource } from "../file/state-tables.js";
-import { keyFieldBytes } from "./key-value-codec.js";
+import { keyFieldBytes, plainPair } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import { positionBits, revisionId, type StoredRevision } from "./revision-table.js";
 
@@ -18,7 +18,7 @@ export function etcdName({ id, deleted }: StoredRevision): Uint8Array {
 
 /** etcd stores only the key in a tombstone. */
 export function etcdValue({ deleted, kv }: StoredRevision): Uint8Array {
-  return deleted ? kv.subarray(0, keyFieldBytes(kv)) : kv;
+  return deleted ? kv.subarray(0, keyFieldBytes(kv)) : plainPair(kv);
 }
 
 /** Visits the changes that remain once compaction has finished, oldest first. A watch from the compact revision needs all of its changes. */

@@ -1,9 +1,12 @@
 /**
  * Hand-written protobuf encoding and decoding of KeyValue messages (key-value pairs). The generated code is several times slower, and this
  * codec runs for every change and for every key that a range returns.
+ *
+ * A stored pair may have a compressed value. That is field 7, which directly follows the key and replaces field 5.
  */
 import { KeyValue } from "../../../../proto/gen/etcd/kv.js";
-import { writeNumberField, writeVarint } from "../../../base/varint.js";
+import { varintBytes, writeNumberField, writeVarint } from "../../../base/varint.js";
+import { compress, inflate, originalBytes } from "./compression.js";
 
 export const noBytes = new Uint8Array(0);
 
@@ -12,19 +15,41 @@ const overheadBytesMax = 64;
 
 let scratch = Buffer.alloc(4096);
 
+const compressedTag = 0x3a;
+
+/** A value as it is logged and stored. If `compressed` is set, `value` is empty. */
+export interface StoredValue {
+  readonly value: Uint8Array;
+  compressed?: Uint8Array | undefined;
+}
+
+export type StoredKeyValue = KeyValue & StoredValue;
+
+/** Returns the original length of a value. */
+export function valueBytes({ value, compressed }: StoredValue): number {
+  return compressed === undefined ? value.length : originalBytes(compressed);
+}
+
 /** The server's internal form of a KeyValue, with revisions as numbers. */
-export interface Pair {
+export interface Pair extends StoredValue {
   readonly key: Uint8Array;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
-  readonly value: Uint8Array;
   readonly lease: bigint;
 }
 
 /** Converts a pair to a KeyValue message without copying the key or value. */
-export function toKeyValue({ key, createRevision, modRevision, version, value, lease }: Pair): KeyValue {
-  return {
+export function toKeyValue({
+  key,
+  createRevision,
+  modRevision,
+  version,
+  value,
+  compressed,
+  lease,
+}: Pair): StoredKeyValue {
+  const kv: StoredKeyValue = {
     key,
     createRevision: BigInt(createRevision),
     modRevision: BigInt(modRevision),
@@ -32,6 +57,18 @@ export function toKeyValue({ key, createRevision, modRevision, version, value, l
     value,
     lease,
   };
+  if (compressed !== undefined) kv.compressed = compressed;
+  return kv;
+}
+
+/** Encodes a decoded pair with another value. The result is valid as long as that of {@link encodePair}. */
+export function encodeWithValue(kv: Omit<KeyValue, "value">, { value, compressed }: StoredValue): Uint8Array {
+  const [createRevision, modRevision, version] = [
+    Number(kv.createRevision),
+    Number(kv.modRevision),
+    Number(kv.version),
+  ];
+  return encodePair({ key: kv.key, createRevision, modRevision, version, value, compressed, lease: kv.lease });
 }
 
 /** Returns the pair that represents a deletion. It has only the key and the revision of the deletion. */
@@ -44,9 +81,10 @@ export function tombstonePair(key: Uint8Array, modRevision: number): Pair {
  * next call.
  */
 export function encodePair(pair: Pair): Uint8Array {
-  const sizeMax = pair.key.length + pair.value.length + overheadBytesMax;
+  const sizeMax = pair.key.length + (pair.compressed ?? pair.value).length + overheadBytesMax;
   if (scratch.length < sizeMax) scratch = Buffer.alloc(sizeMax * 2);
   let end = writeBytes(0x0a, pair.key, 0);
+  if (pair.compressed !== undefined) end = writeBytes(compressedTag, pair.compressed, end);
   end = writeNumberField(scratch, end, 0x10, pair.createRevision);
   end = writeNumberField(scratch, end, 0x18, pair.modRevision);
   end = writeNumberField(scratch, end, 0x20, pair.version);
@@ -55,14 +93,59 @@ export function encodePair(pair: Pair): Uint8Array {
   return scratch.subarray(0, end);
 }
 
-/** Decodes a pair. The returned key and value are views of `bytes`. Throws the same errors as the generated decoder. */
+/** Like {@link decodeStored}, but inflates the value. Also throws StorageFailure `corrupt`. */
 export function decodePair(bytes: Uint8Array): KeyValue {
-  const pair: KeyValue = { key: noBytes, createRevision: 0n, modRevision: 0n, version: 0n, value: noBytes, lease: 0n };
+  return inflated(decodeStored(bytes));
+}
+
+export function inflated(kv: StoredKeyValue): KeyValue {
+  if (kv.compressed === undefined) return kv;
+  const { key, createRevision, modRevision, version, lease } = kv;
+  return { key, createRevision, modRevision, version, value: inflate(kv.compressed), lease };
+}
+
+export function isCompressed(kv: Uint8Array): boolean {
+  return kv[keyFieldBytes(kv)] === compressedTag;
+}
+
+/** Returns a stored pair as clients receive it. */
+export function plainPair(kv: Uint8Array): Uint8Array {
+  if (!isCompressed(kv)) return kv;
+  const pair = decodePair(kv);
+  return Buffer.from(encodeWithValue(pair, pair));
+}
+
+/** Returns the length of {@link plainPair} without inflating. Limits on memory must count this size. */
+export function plainPairBytes(kv: Uint8Array): number {
+  const at = keyFieldBytes(kv);
+  if (kv[at] !== compressedTag) return kv.length;
+  const storedBytes = readVarint(kv, at + 1);
+  const length = originalBytes(kv, varintEnd);
+  return kv.length - (varintEnd - at + storedBytes) + 1 + varintBytes(length) + length;
+}
+
+/** Returns a stored pair with its value compressed, if that is worthwhile. */
+export function compressedPair(kv: Uint8Array): Uint8Array {
+  const pair = decodeStored(kv);
+  const compressed = compress(pair.value);
+  return compressed === undefined ? kv : Buffer.from(encodeWithValue(pair, { value: noBytes, compressed }));
+}
+
+/** Decodes a pair. The returned byte strings are views of `bytes`. Throws the same errors as the generated decoder. */
+export function decodeStored(bytes: Uint8Array): StoredKeyValue {
+  const pair: StoredKeyValue = {
+    key: noBytes,
+    createRevision: 0n,
+    modRevision: 0n,
+    version: 0n,
+    value: noBytes,
+    lease: 0n,
+  };
   for (let at = 0; at < bytes.length; ) {
     const tag = bytes[at];
     const number = readVarint(bytes, at + 1);
     const start = varintEnd;
-    const isBytes = tag === 0x0a || tag === 0x2a;
+    const isBytes = tag === 0x0a || tag === 0x2a || tag === compressedTag;
     const next = isBytes ? start + number : start;
     if (next > bytes.length) return KeyValue.decode(bytes);
     if (tag === 0x0a) pair.key = bytes.subarray(start, next);
@@ -71,6 +154,7 @@ export function decodePair(bytes: Uint8Array): KeyValue {
     else if (tag === 0x18) pair.modRevision = toInt64(bytes, at + 1, number);
     else if (tag === 0x20) pair.version = toInt64(bytes, at + 1, number);
     else if (tag === 0x30) pair.lease = toInt64(bytes, at + 1, number);
+    else if (tag === compressedTag) pair.compressed = bytes.subarray(start, next);
     else return KeyValue.decode(bytes);
     at = next;
   }

@@ -14,7 +14,7 @@ import {
   type RecentKey,
   type RecentView,
 } from "../index/view.js";
-import { comparePairKey } from "./key-value-codec.js";
+import { comparePairKey, plainPairBytes } from "./key-value-codec.js";
 import {
   idList,
   type MissingRow,
@@ -124,7 +124,7 @@ export class Scanner {
     return this.#count(scanSql.countChangesUpTo(interval), [...intervalParameters(interval), changesMax, { bound }]);
   }
 
-  /** Returns the total size of an interval's key-value pairs without loading their values. */
+  /** Returns the total original size of an interval's key-value pairs without loading their values. */
   bytes(interval: Interval, bound: bigint | undefined): number {
     const scan = wholeScan(interval);
     const { live, replaced } = this.#overlay(scan, bound);
@@ -210,7 +210,7 @@ export class Scanner {
     const rows = scanInWindows(scan, {
       overlay: (rest, visitsMax) => this.#recent.idOverlay(rest.interval, overlayOptions(rest, bound, visitsMax)),
       read: (window, overlay) => this.#windowChanges(window, overlay, bound),
-      bytes: ({ kv }: StoredRevision) => kv.length,
+      bytes: ({ kv }: StoredRevision) => plainPairBytes(kv),
     });
     this.#scanned(rows.length);
     return rows;
@@ -231,7 +231,7 @@ export class Scanner {
       const change = typeof item === "bigint" ? (recent.next().value ?? this.#revisions.missing(item)) : item;
       found.push(change);
       if (bytes >= (scan.bytesMax ?? Number.POSITIVE_INFINITY)) break;
-      bytes += change.kv.length;
+      bytes += plainPairBytes(change.kv);
     }
     return found;
   }
@@ -278,7 +278,7 @@ export class Scanner {
       const change = row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row);
       found.push(change);
       if (bytes >= (bytesMax ?? Number.POSITIVE_INFINITY)) break;
-      bytes += change.kv.length;
+      bytes += plainPairBytes(change.kv);
     }
     return found;
   }

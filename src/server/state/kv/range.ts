@@ -6,7 +6,16 @@ import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { KeyRange } from "../auth/auth-types.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { RangeChunk, RangeResult } from "../types.js";
-import { comparePairKeys, decodeKey, decodePair, encodePair, noBytes } from "./key-value-codec.js";
+import {
+  comparePairKeys,
+  decodeKey,
+  decodePair,
+  decodeStored,
+  encodeWithValue,
+  noBytes,
+  plainPair,
+  plainPairBytes,
+} from "./key-value-codec.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
 import { ResponseBudget } from "./response-budget.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
@@ -74,9 +83,24 @@ type Chunk = Omit<RangeChunk, "revision">;
 function trimChunk(found: readonly Uint8Array[], limit: number, bytesMax: number): Chunk {
   const length = Math.min(found.length, limit);
   let taken = 0;
-  for (let bytes = 0; taken < length && bytes < bytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
+  for (let bytes = 0; taken < length && bytes < bytesMax; taken += 1) bytes += plainPairBytes(found[taken] ?? noBytes);
   const more = taken < found.length;
   return { pairs: more ? found.slice(0, taken) : found, more };
+}
+
+/** Trims a scan of changes, and converts only the pairs that remain. */
+function storedChunk(
+  found: readonly StoredRevision[],
+  limit: number,
+  bytesMax: number,
+  toWire: (kv: Uint8Array) => Uint8Array,
+): Chunk {
+  const { pairs, more } = trimChunk(
+    found.map(({ kv }) => kv),
+    limit,
+    bytesMax,
+  );
+  return { pairs: pairs.map(toWire), more };
 }
 
 function isNewest({ revision }: RangeRequest, readable: ReadableRevisions): boolean {
@@ -182,9 +206,9 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
     chunk: (limit, bytesMax) => {
       const scan = chunkScan(interval, limit, bytesMax);
       if (!values) return trimChunk(scanner.latestKeys(scan).map(encodeKeyOnly), limit, bytesMax);
-      if (interval.kind !== "one") return trimChunk(latest(scan).map(wireForm), limit, bytesMax);
+      if (interval.kind !== "one") return storedChunk(latest(scan), limit, bytesMax, plainPair);
       const found = scanner.latestOne(interval.key);
-      return { pairs: found === undefined ? [] : [found.kv], more: false };
+      return { pairs: found === undefined ? [] : [plainPair(found.kv)], more: false };
     },
     count: () => scanner.countLatest(interval),
   };
@@ -199,13 +223,13 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest,
     filters: false,
     fetch: (order, rowsMax) => {
       const scan = budget.bound({ interval, order, filter: undefined, rowsMax });
-      const kvs = budget.charge(scanner.past(scan, bound).map(decode));
-      return values ? kvs : kvs.map(withoutValue);
+      // Values count even if they are dropped, because the scan has counted them.
+      const kvs = budget.charge(scanner.past(scan, bound).map(values ? decode : ({ kv }) => decodeStored(kv)));
+      return values ? kvs : kvs.map(fromKeyOnly);
     },
     chunk: (limit, bytesMax) => {
       const found = scanner.past(chunkScan(interval, limit, bytesMax), bound);
-      const { pairs, more } = trimChunk(found.map(wireForm), limit, bytesMax);
-      return { pairs: values ? pairs : pairs.map(decodePair).map(encodeKeyOnly), more };
+      return storedChunk(found, limit, bytesMax, values ? plainPair : (kv) => encodeKeyOnly(decodeStored(kv)));
     },
     count: () => scanner.countPast(interval, bound),
   };
@@ -222,7 +246,7 @@ function select(
   if (plan.filter !== undefined) kvs = applyFilter(kvs, plan.filter);
   if (plan.compare !== undefined) kvs = kvs.toSorted(plan.compare);
   const dropsValue = request.keysOnly && request.sortTarget === RangeRequest_SortTarget.VALUE;
-  if (dropsValue) kvs = kvs.map(withoutValue);
+  if (dropsValue) kvs = kvs.map(fromKeyOnly);
   return { kvs, filtered: filter !== undefined };
 }
 
@@ -318,28 +342,12 @@ function effectiveLimit({ limit }: RangeRequest): number {
   return limit <= 0n || limit > BigInt(limitMax) ? limitMax : Number(limit);
 }
 
-function wireForm({ kv }: StoredRevision): Uint8Array {
-  return kv;
-}
-
 function decode({ kv }: StoredRevision): KeyValue {
   return decodePair(kv);
 }
 
-function encodeKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOnly): Uint8Array {
-  const pair = {
-    key,
-    createRevision: Number(createRevision),
-    modRevision: Number(modRevision),
-    version: Number(version),
-    value: noBytes,
-    lease,
-  };
-  return Buffer.from(encodePair(pair));
-}
-
-function withoutValue(kv: KeyValue): KeyValue {
-  return { ...kv, value: noBytes };
+function encodeKeyOnly(kv: KeyOnly): Uint8Array {
+  return Buffer.from(encodeWithValue(kv, { value: noBytes }));
 }
 
 /** Builds a KeyValue for a keys-only read. The lease is included, as in etcd up to 3.6. etcd 3.7 omits the lease by mistake. */

@@ -1,6 +1,8 @@
 /** Limits the memory for the response to one transaction or delete. The budget never affects what a command changes, or whether it fails. */
+
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { RequestId } from "../types.js";
+import { valueBytes } from "./key-value-codec.js";
 import type { Scan } from "./scan-sql.js";
 
 /** A process whose clients wait for the commands that it proposes, and the size limit of one response to a transaction or delete. */
@@ -38,7 +40,7 @@ export class ResponseBudget {
 
   /** Accounts for pairs that were loaded, and returns them. */
   charge(pairs: readonly KeyValue[]): readonly KeyValue[] {
-    for (const { key, value } of pairs) this.#leftBytes -= key.length + value.length + pairOverheadBytes;
+    for (const pair of pairs) this.#leftBytes -= pair.key.length + valueBytes(pair) + pairOverheadBytes;
     return pairs;
   }
 }

@@ -2,9 +2,11 @@
  * The `rev` table, which holds the MVCC history: every change of every key, in order. It is the largest table of a state file. Each row
  * stores one encoded key-value pair ("pair" below).
  */
+
 import { pairChecksum, revisionChecksum } from "../../sqlite/checksum.js";
 import type { Database, Statement } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
+import { plainPairBytes } from "./key-value-codec.js";
 
 /** A change id consists of the revision, followed by this many bits for the change's position within the revision. */
 export const positionBits = 20n;
@@ -27,7 +29,7 @@ export interface StoredRevision {
   /** Id of the key's previous change, or 0 if there is none. */
   readonly previous: bigint;
   readonly deleted: boolean;
-  /** The encoded KeyValue. SQLite does not own this memory, so it stays valid after the query. */
+  /** The encoded KeyValue, whose value may be compressed. SQLite does not own this memory, so it stays valid after the query. */
   readonly kv: Uint8Array;
 }
 
@@ -50,6 +52,22 @@ export type RevisionRow = [id: bigint, prev: bigint | null, del: bigint, crc: bi
 /** The row that an outer join returns for a missing change. */
 export type MissingRow = [id: null, prev: null, del: null, crc: null, kv: null];
 export const revisionColumns = "r.id, r.prev, r.del, r.crc, r.kv";
+/** The total original size of the selected pairs. */
+export const pairBytesSql = "coalesce(sum(coalesce(r.size, octet_length(r.kv))), 0)";
+
+/** Returns the `size` column for a pair. */
+export function sizeColumn(kv: Uint8Array): number | null {
+  const size = plainPairBytes(kv);
+  return size === kv.length ? null : size;
+}
+
+/** Returns the columns `crc`, `kv` and `size` of a change whose pair is replaced with another form of it. */
+export function rewrittenColumns(
+  { id, previous, deleted }: StoredRevision,
+  kv: Uint8Array,
+): [number, Uint8Array, number | null] {
+  return [revisionChecksum(id, previous, deleted, pairChecksum(kv)), kv, sizeColumn(kv)];
+}
 
 /** Returns a change's id, the primary key of `rev`. It is a bigint because a JS number loses precision above 2^53. */
 export function revisionId(revision: number, position: number): bigint {
@@ -101,7 +119,9 @@ export class RevisionTable {
   readonly #listed: Statement<[string], PackedRow>;
   readonly #listedPuts: Statement<[string], PackedRow>;
   readonly #listedBytes: Statement<[string], [bigint | null]>;
-  readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array]>;
+  readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array, number | null]>;
+  readonly #rewrite: Statement<[...ReturnType<typeof rewrittenColumns>, bigint]>;
+  readonly #savedByPrevious: Statement<[bigint, bigint], [number]>;
   readonly #get: Statement<[bigint], RevisionRow>;
   readonly #packed: Statement<[bigint, bigint, number], PackedRow>;
   readonly #stepEnd: Statement<[bigint, bigint, number], [bigint | null]>;
@@ -121,7 +141,9 @@ export class RevisionTable {
     this.#listed = database.rawStatement(revisionSql.listed);
     this.#listedPuts = database.rawStatement(revisionSql.listedPuts);
     this.#listedBytes = database.rawStatement(revisionSql.listedBytes);
-    this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv) VALUES (?, ?, ?, ?, ?)");
+    this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv, size) VALUES (?, ?, ?, ?, ?, ?)");
+    this.#rewrite = database.statement("UPDATE rev SET crc = ?, kv = ?, size = ? WHERE id = ?");
+    this.#savedByPrevious = database.rawStatement(revisionSql.savedByPrevious);
     this.#get = database.rawStatement(revisionSql.get);
     this.#packed = database.rawStatement(
       packed(`SELECT ${packedColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id LIMIT +?`),
@@ -151,8 +173,13 @@ export class RevisionTable {
   insert({ id, previous, deleted, kv }: StoredRevision): number {
     const pair = pairChecksum(kv);
     const crc = revisionChecksum(id, previous, deleted, pair);
-    this.#insert.run(id, previous === 0n ? null : previous, deleted ? 1 : 0, crc, kv);
+    this.#insert.run(id, previous === 0n ? null : previous, deleted ? 1 : 0, crc, kv, sizeColumn(kv));
     return pair;
+  }
+
+  /** Replaces a change's pair with another form of it. */
+  rewrite(change: StoredRevision, kv: Uint8Array): void {
+    this.#rewrite.run(...rewrittenColumns(change, kv), change.id);
   }
 
   /** Throws StorageFailure `corrupt` if there is no such row. */
@@ -177,7 +204,7 @@ export class RevisionTable {
     for (let from = 0, bytesLeft = bytesMax; from < ids.length && found.length === from; from += rowsMax) {
       const row = this.#listed.get(idList(ids.slice(from, from + rowsMax)));
       const changes = unpackChanges(this, row, { bytesMax: bytesLeft });
-      for (const { kv } of changes) bytesLeft -= kv.length;
+      for (const { kv } of changes) bytesLeft -= plainPairBytes(kv);
       found = found.concat(changes);
     }
     return found;
@@ -210,11 +237,11 @@ export class RevisionTable {
     for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
   }
 
-  /** Returns the total size of the pairs of the given changes. */
+  /** Returns the total original size of the pairs of the given changes. */
   pairBytes(ids: readonly bigint[]): number {
     const committedEnd = this.#recent.pending?.id(0) ?? idMax;
     const committed = Number(this.#listedBytes.get(idList(ids))?.[0] ?? 0n);
-    return ids.reduce((sum, id) => (id < committedEnd ? sum : sum + this.get(id).kv.length), committed);
+    return ids.reduce((sum, id) => (id < committedEnd ? sum : sum + plainPairBytes(this.get(id).kv)), committed);
   }
 
   *#uncommitted(from: bigint, to: bigint): Generator<StoredRevision, undefined> {
@@ -301,6 +328,11 @@ export class RevisionTable {
     return this.#dropPrevious.run(first, last).changes;
   }
 
+  /** Returns the bytes that compression saves in the changes that {@link RevisionTable.dropPrevious} would delete. */
+  savedByPrevious(first: bigint, last: bigint): number {
+    return this.#savedByPrevious.get(first, last)?.[0] ?? 0;
+  }
+
   /** Returns the tombstones in [first, before). */
   tombstones(first: bigint, before: bigint): readonly StoredRevision[] {
     return this.#tombstones.all(first, before).map((row) => this.checked(row));
@@ -375,7 +407,7 @@ export function packed(select: string): string {
 const recordBytes = 24;
 
 export interface UnpackOptions {
-  /** Size limit for the pairs. After the limit is reached, at most one more change is returned. */
+  /** Limit for the original size of the pairs. After the limit is reached, at most one more change is returned. */
   readonly bytesMax?: number | undefined;
   /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
   readonly readLong?: (id: bigint) => StoredRevision;
@@ -400,19 +432,21 @@ export function unpackChanges(
     if (length === 0) {
       // The query did not find the change, which is either uncommitted or missing.
       const change = revisions.get(id);
-      bytes += change.kv.length;
+      bytes += plainPairBytes(change.kv);
       found.push(change);
       continue;
     }
-    bytes += length;
     if (length > packedBytesMax || pairs === null) {
-      found.push(readLong(id));
+      const change = readLong(id);
+      bytes += plainPairBytes(change.kv);
+      found.push(change);
       continue;
     }
     const kv = pairs.subarray(start, start + length);
     start += length;
     const change = { id, previous: view.getBigInt64(at + 16), deleted: (head & 1) === 1, kv };
     revisions.assertChecksum(change, view.getUint32(at + 4));
+    bytes += plainPairBytes(kv);
     found.push(change);
   }
   return found;
@@ -430,10 +464,12 @@ export const revisionSql = {
   listedPuts: packed(
     `SELECT ${packedColumns} FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value WHERE r.del IS NOT 1`,
   ),
-  listedBytes: "SELECT sum(octet_length(r.kv)) FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value",
+  listedBytes: `SELECT ${pairBytesSql} FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value`,
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
   stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",
   dropPrevious: "DELETE FROM rev WHERE id IN (SELECT prev FROM rev WHERE id BETWEEN ? AND ? AND prev IS NOT NULL)",
+  savedByPrevious:
+    "SELECT total(p.size - octet_length(p.kv)) FROM rev r CROSS JOIN rev p ON p.id = r.prev WHERE r.id BETWEEN ? AND ?",
   tombstones: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? AND r.del = 1 ORDER BY r.id`,
   dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
 } as const;

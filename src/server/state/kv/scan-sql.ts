@@ -1,7 +1,7 @@
 /** The SQL of range scans (range-scan.ts). */
 import { keyColumns, keyStateColumns } from "../index/key-table.js";
 import type { Interval } from "../index/view.js";
-import { packed, packedColumns, revisionColumns } from "./revision-table.js";
+import { packed, packedColumns, pairBytesSql, revisionColumns } from "./revision-table.js";
 
 export type ScanOrder = "keyAscending" | "keyDescending" | SortedOrder;
 /** The orders that need a sort. Ties are broken by key. */
@@ -22,7 +22,7 @@ export interface Scan {
   /** Maximum number of rows, or -1 for no limit. */
   readonly rowsMax: number;
   /**
-   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans that
+   * Approximate limit on the total original size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans that
    * load values.
    */
   readonly bytesMax?: number;
@@ -66,7 +66,6 @@ const idBeforeSql = `CASE WHEN c.id < @bound THEN c.id ELSE (
 const wasLiveSql = `CASE WHEN c.id < @bound THEN c.dead IS NOT 1
   ELSE EXISTS (SELECT 1 FROM rev r WHERE r.id = ${idBeforeSql} AND r.del IS NOT 1) END`;
 
-const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
 const notReplacedSql = "c.id NOT IN (SELECT value FROM json_each(@replaced))";
 /** Joins each key with its latest change before `@bound`. Keys that did not exist at that point are omitted. */
 const pastKeysSql = `cur c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;

@@ -2,7 +2,7 @@
 import { status, WireError } from "../../../../proto/status.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "../types.js";
-import { decodePair } from "./key-value-codec.js";
+import { decodePair, decodeStored, plainPairBytes } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
 import { type PreviousReader, StoredChange } from "./writes.js";
@@ -85,7 +85,7 @@ export function changesSince(
       found.push(newest);
     }
     newest.changes.push(toChange(row, previous));
-    bytes += row.kv.length;
+    bytes += plainPairBytes(row.kv);
     count += 1;
   }
   // If the read reached the end of the history, it must have found a change in the latest revision. Otherwise the newest rows are missing.
@@ -106,5 +106,5 @@ export function contiguousHistoryStart(
 }
 
 function toChange({ id, deleted, kv }: StoredRevision, previous: PreviousReader): Change {
-  return new StoredChange(deleted ? "delete" : "put", decodePair(kv), id, previous);
+  return new StoredChange(deleted ? "delete" : "put", decodeStored(kv), id, previous);
 }

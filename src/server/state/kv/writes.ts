@@ -3,14 +3,26 @@ import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { DeleteRangeRequest, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { invariant } from "../../../base/invariant.js";
-import type { KeyRow } from "../../sqlite/checksum.js";
+import { type KeyRow, pairChecksum } from "../../sqlite/checksum.js";
 import type { StateHash } from "../checks/hash.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { KeyRef } from "../index/key-table.js";
 import type { AppliedChanges, Change, ChangeCounts } from "../types.js";
 import { liveKeys } from "./key-pages.js";
-import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
+import {
+  decodePair,
+  decodeStored,
+  encodePair,
+  inflated,
+  type Pair,
+  plainPair,
+  type StoredKeyValue,
+  type StoredValue,
+  toKeyValue,
+  tombstonePair,
+  valueBytes,
+} from "./key-value-codec.js";
 import { toKeyInterval } from "./range.js";
 import type { ResponseBudget } from "./response-budget.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
@@ -40,7 +52,7 @@ export class RevisionWriter {
   readonly #hash: StateHash;
   readonly #base: number;
   readonly #retainedBytesMax: number;
-  readonly #counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+  readonly #counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, savedBytes: 0, deleteBytes: 0 };
   /** Undefined once the changes have exceeded `retainedBytesMax`. */
   #changes: Change[] | undefined = [];
 
@@ -73,14 +85,18 @@ export class RevisionWriter {
     return this.#counts.puts + this.#counts.deletes;
   }
 
-  /** Writes a new value for a key. `current` is the key's row in the key index, and must have been read in this SQLite transaction. */
-  put({ key, value, lease }: Pick<Pair, "key" | "value" | "lease">, current: KeyRow | undefined): void {
+  /**
+   * Writes a value for a key. `current` is the key's row in the key index, and must have been read in this SQLite transaction. `reused`
+   * replaces the value of the request.
+   */
+  put(request: Pick<Pair, "key" | "lease"> & StoredValue, current: KeyRow | undefined, reused?: StoredValue): void {
+    const [{ key, lease }, { value, compressed }] = [request, reused ?? request];
     const modRevision = this.#base + 1;
     const exists = current !== undefined && !current.dead;
     const createRevision = exists ? Number(current.createRevision) : modRevision;
     const version = exists ? Number(current.version) + 1 : 1;
-    const pair: Pair = { key, createRevision, modRevision, version, value, lease };
-    this.#insert(pair, current?.id ?? 0n, "put");
+    const pair: Pair = { key, createRevision, modRevision, version, value, compressed, lease };
+    this.#insert(pair, current?.id ?? 0n, "put", reused !== undefined);
   }
 
   /** Deletes a live key whose latest change is `id`. */
@@ -88,7 +104,7 @@ export class RevisionWriter {
     this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
   }
 
-  #insert(pair: Pair, previous: bigint, kind: Change["kind"]): void {
+  #insert(pair: Pair, previous: bigint, kind: Change["kind"], isReused = false): void {
     const position = this.#count;
     invariant(position < revisionChangesMax, "a revision must not exceed the maximum number of changes", {
       revision: pair.modRevision,
@@ -97,45 +113,58 @@ export class RevisionWriter {
     invariant(previous < id, "a change must be newer than the previous change of the same key", { id });
     const deleted = kind === "delete";
     const fields = toKeyValue(pair);
-    this.#hash.change(
-      id,
-      deleted,
-      this.#store.writer.addChange({ id, previous, deleted, kv: encodePair(pair) }, fields),
-    );
+    const kv = encodePair(pair);
+    const checksum = this.#store.writer.addChange({ id, previous, deleted, kv }, fields);
+    // A value from the log has the same form on all members. The form of a stored value depends on their defragmentations.
+    this.#hash.change(id, deleted, isReused ? pairChecksum(plainPair(Buffer.from(kv))) : checksum);
     countChange(this.#counts, kind, fields);
     this.#changes?.push(new StoredChange(kind, fields, id, this.#previous));
     if (this.retainedBytes > this.#retainedBytesMax) this.#changes = undefined;
   }
 }
 
-export function countChange(counts: Record<keyof ChangeCounts, number>, kind: Change["kind"], kv: KeyValue): void {
+export function countChange(
+  counts: Record<keyof ChangeCounts, number>,
+  kind: Change["kind"],
+  kv: StoredKeyValue,
+): void {
   if (kind === "delete") {
     counts.deletes += 1;
     counts.deleteBytes += kv.key.length;
     return;
   }
   counts.puts += 1;
-  counts.putBytes += kv.key.length + kv.value.length;
+  counts.putBytes += kv.key.length + valueBytes(kv);
+  if (kv.compressed !== undefined) counts.savedBytes += valueBytes(kv) - kv.compressed.length;
   if (kv.version === 1n) counts.creations += 1;
 }
 
 /** A change that can look up the key-value pair that it replaced, unless that pair was compacted. */
 export class StoredChange implements Change {
   readonly kind: Change["kind"];
-  readonly kv: KeyValue;
+  readonly stored: StoredKeyValue;
+  #kv: KeyValue | undefined;
   readonly #id: bigint;
   readonly #read: PreviousReader;
 
-  constructor(kind: Change["kind"], kv: KeyValue, id: bigint, read: PreviousReader) {
+  constructor(kind: Change["kind"], stored: StoredKeyValue, id: bigint, read: PreviousReader) {
     this.kind = kind;
-    this.kv = kv;
+    this.stored = stored;
     this.#id = id;
     this.#read = read;
   }
 
+  get kv(): KeyValue {
+    return (this.#kv ??= inflated(this.stored));
+  }
+
+  get sizeBytes(): number {
+    return this.stored.key.length + valueBytes(this.stored);
+  }
+
   previous(): KeyValue | undefined {
     // A put that creates a key has no previous value, even if the same revision deleted the key first.
-    if (this.kind === "put" && this.kv.createRevision === this.kv.modRevision) return undefined;
+    if (this.kind === "put" && this.stored.createRevision === this.stored.modRevision) return undefined;
     return this.#read(this.#id);
   }
 }
@@ -172,11 +201,10 @@ export function put({ store, writer, budget }: Operations, request: PutRequest):
   const current = store.tables.keys.get(key);
   const exists = current !== undefined && !current.dead;
   const previousPair =
-    exists && (ignoreValue || prevKv) ? decodePair(store.tables.revisions.get(current.id).kv) : undefined;
-  const value = ignoreValue && previousPair !== undefined ? previousPair.value : request.value;
-  const lease = ignoreLease && exists ? current.lease : request.lease;
-  writer.put({ key, value, lease }, current);
-  return prevKv && previousPair !== undefined ? budget.charge([previousPair])[0] : undefined;
+    exists && (ignoreValue || prevKv) ? decodeStored(store.tables.revisions.get(current.id).kv) : undefined;
+  const written = ignoreLease && exists ? { ...request, lease: current.lease } : request;
+  writer.put(written, current, ignoreValue ? previousPair : undefined);
+  return prevKv && previousPair !== undefined ? budget.charge([inflated(previousPair)])[0] : undefined;
 }
 
 /** Deletes the keys of an interval in byte order. */

@@ -143,11 +143,11 @@ const runsMax = 1000;
 
 /** Splits the revisions from `first` to `last` into runs of revisions that have the same span. */
 function revisionRuns(
-  { tables: { meta, spans } }: StateSource,
+  { tables: { spans } }: StateSource,
   { first, last }: Omit<RevisionRun, "span">,
 ): readonly RevisionRun[] {
   const later = first === last ? [] : spans.after(first, runsMax);
-  const until = Math.min(meta.number("time_ms_until") ?? 0, later[runsMax - 1]?.first ?? last, last);
+  const until = Math.min(later[runsMax - 1]?.first ?? last, last);
   const rows = [{ first, span: spans.of(first)?.span ?? 0 }, ...later].filter((row) => row.first <= until);
   if (until < last) rows.push({ first: Math.max(first, until + 1), span: 0 });
   return rows.map((row, at) => ({

@@ -2,12 +2,8 @@
  * Adds millisecond precision to revision timestamps. The `moment` table stores whole seconds, and the `moment_ms` table stores the
  * milliseconds. Both tables are filled from time marks, the log entries in which the leader records its clock.
  *
- * Some older litecd releases have the same `memberVersion` as this release but do not support milliseconds. State files and hashes must
- * stay compatible with those releases, so `moment_ms` is excluded from the schema version and from every hash. The table is created when
- * its first row is inserted.
- *
- * An older release applies entries without updating `moment_ms`, so the table can fall behind. The `time_ms_until` value in the `meta`
- * table is the revision up to which `moment_ms` is complete. Revisions that `moment_ms` does not cover have timestamps in whole seconds.
+ * `moment_ms` is excluded from every hash, because the first releases with timestamps did not fill it. Revisions without a span have
+ * timestamps in whole seconds.
  */
 import { RowCheck, rowChecksum } from "../../sqlite/checksum.js";
 import type { Database, Statement } from "../../sqlite/database.js";
@@ -45,61 +41,45 @@ export interface SpanRow {
 
 type Row = [first: bigint, span: bigint, crc: bigint];
 
-interface Statements {
-  readonly of: Statement<[number], Row>;
-  readonly after: Statement<[number, number], Row>;
-  readonly put: Statement<[number, number, number]>;
-  readonly removeBefore: Statement<[number, number]>;
-}
-
 export class SpanTable {
-  readonly #database: Database;
   readonly #check: RowCheck;
-  #statements: Statements | undefined;
+  readonly #of: Statement<[number], Row>;
+  readonly #after: Statement<[number, number], Row>;
+  readonly #put: Statement<[number, number, number]>;
+  readonly #removeBefore: Statement<[number, number]>;
+  readonly #clear: Statement<[]>;
 
   constructor(database: Database) {
-    this.#database = database;
     this.#check = new RowCheck(database, "moment_ms");
+    this.#of = database.rawStatement(spanSql.of);
+    this.#after = database.rawStatement(spanSql.after);
+    this.#put = database.statement(spanSql.put);
+    this.#removeBefore = database.statement(spanSql.removeBefore);
+    this.#clear = database.statement("DELETE FROM moment_ms");
   }
 
   /** Returns the row that covers a revision, or undefined if the revision precedes the first row. */
   of(revision: number): SpanRow | undefined {
-    const row = this.#existing()?.of.get(revision);
+    const row = this.#of.get(revision);
     return row && this.#checked(row);
   }
 
   /** Returns the rows that start after a revision. */
   after(revision: number, rowsMax: number): readonly SpanRow[] {
-    return (this.#existing()?.after.all(revision, rowsMax) ?? []).map((row) => this.#checked(row));
+    return this.#after.all(revision, rowsMax).map((row) => this.#checked(row));
   }
 
   put({ first, span }: SpanRow): void {
-    if (this.#existing() === undefined) this.#database.statement<[], unknown>(spanSql.create).run();
-    this.#existing()?.put.run(first, span, rowChecksum([first, span]));
+    this.#put.run(first, span, rowChecksum([first, span]));
   }
 
   /** Removes up to `rowsMax` of the oldest rows that end before a revision. */
   removeBefore(revision: number, rowsMax: number): void {
-    this.#existing()?.removeBefore.run(revision, rowsMax);
+    this.#removeBefore.run(revision, rowsMax);
   }
 
   clear(): void {
-    if (this.#existing() !== undefined) this.#database.statement<[], unknown>("DELETE FROM moment_ms").run();
-  }
-
-  /** Returns the prepared statements, or undefined if the table does not exist yet. */
-  #existing(): Statements | undefined {
-    const database = this.#database;
-    if (this.#statements !== undefined || database.statement<[], unknown>(spanSql.exists).get() === undefined) {
-      return this.#statements;
-    }
-    this.#statements = {
-      of: database.rawStatement(spanSql.of),
-      after: database.rawStatement(spanSql.after),
-      put: database.statement(spanSql.put),
-      removeBefore: database.statement(spanSql.removeBefore),
-    };
-    return this.#statements;
+    this.#clear.run();
   }
 
   #checked([first, span, crc]: Row): SpanRow {
@@ -109,8 +89,6 @@ export class SpanTable {
 }
 
 const spanSql = {
-  exists: "SELECT 1 FROM sqlite_schema WHERE name = 'moment_ms'",
-  create: "CREATE TABLE moment_ms(first INTEGER PRIMARY KEY, span INTEGER NOT NULL, crc INTEGER NOT NULL) STRICT",
   of: "SELECT first, span, crc FROM moment_ms WHERE first <= ? ORDER BY first DESC LIMIT 1",
   after: "SELECT first, span, crc FROM moment_ms WHERE first > ? ORDER BY first LIMIT ?",
   put: "INSERT OR REPLACE INTO moment_ms(first, span, crc) VALUES (?, ?, ?)",

@@ -74,7 +74,7 @@ export class TimestampRecorder {
   termBegan(store: StateStore, revision: number): void {
     if (!this.#isRecording) return;
     this.#set(store, { seconds: 0, reliableSeconds: this.#reliableSeconds, waitingFrom: revision + 1 });
-    this.#spans.mark(store, revision, 0);
+    this.#spans.span = 0;
   }
 
   /**
@@ -96,8 +96,9 @@ export class TimestampRecorder {
       for (const row of waiting) timestamps.put({ ...row, seconds: clockState.seconds, isDoubtful });
       this.#newest = timestamps.newest();
     }
-    this.#spans.mark(store, revision, span);
-    if (this.#waitingFrom > 0) this.#spans.backfill(store, this.#waitingFrom);
+    this.#spans.span = span;
+    // The revisions that waited for this mark were written without a span.
+    if (this.#waitingFrom > 0 && this.#waitingFrom <= revision) this.#spans.record(store, this.#waitingFrom);
     const markMs = unpackSpan(span)?.startMs ?? clockSeconds * 1000;
     // Earlier releases do not store this time, so it is not part of any hash.
     if (revision === 1 && this.#reliableSeconds === 0 && !isDoubtful) store.tables.meta.putNumber("created_ms", markMs);
@@ -122,7 +123,7 @@ export class TimestampRecorder {
   /** Records the timestamp and author of a new revision. */
   wrote(store: StateStore, revision: number, { user, lease }: Author): void {
     if (!this.#isRecording) return;
-    this.#spans.wrote(store, revision);
+    this.#spans.record(store, revision);
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#reliableSeconds;
     const newest = this.#newest;
@@ -183,59 +184,31 @@ export function commandAuthor(caller: Caller, body: CommandBody): Author {
 /** Records the span of each revision while entries are applied. All spans in this class are packed; see `packSpan`. */
 class SpanRecorder {
   /** The span for new revisions. */
-  #span = 0;
+  span = 0;
+  #savedSpan = 0;
   #newestRowSpan = 0;
-  /** The `moment_ms` table is complete up to this revision. */
-  #until = 0;
-  #saved = { span: 0, until: 0 };
 
   load({ tables: { meta, spans } }: StateSource): void {
-    this.#saved = { span: meta.number("time_ms") ?? 0, until: meta.number("time_ms_until") ?? 0 };
-    this.#until = this.#saved.until;
-    this.#span = this.#until === (meta.number("revision") ?? 1) ? this.#saved.span : 0;
+    this.span = meta.number("time_ms") ?? 0;
+    this.#savedSpan = this.span;
     this.#newestRowSpan = spans.of(Number.MAX_SAFE_INTEGER)?.span ?? 0;
   }
 
-  /** Sets the span of the revisions that follow `revision`. */
-  mark(store: StateStore, revision: number, span: number): void {
-    this.#skipTo(store, revision);
-    this.#span = span;
-  }
-
-  /** Gives the latest mark's span to the revisions from `first` onward, which were written without a span. */
-  backfill(store: StateStore, first: number): void {
-    if (first <= this.#until) this.#record(store, first, this.#span);
-  }
-
-  wrote(store: StateStore, revision: number): void {
-    this.#skipTo(store, revision - 1);
-    this.#record(store, revision, this.#span);
-    this.#until = revision;
+  /** Gives the current span to the revisions from `first` onward. */
+  record({ tables: { spans } }: StateStore, first: number): void {
+    if (this.span !== this.#newestRowSpan) spans.put({ first, span: this.span });
+    this.#newestRowSpan = this.span;
   }
 
   clear({ tables: { spans } }: StateStore): void {
     spans.clear();
-    this.#span = 0;
+    this.span = 0;
     this.#newestRowSpan = 0;
   }
 
   /** Call before each SQLite commit. */
   save({ tables: { meta } }: StateStore): void {
-    const [span, until] = [this.#span, this.#until];
-    if (span === this.#saved.span && until === this.#saved.until) return;
-    if (span !== this.#saved.span) meta.putNumber("time_ms", span);
-    if (until !== this.#saved.until) meta.putNumber("time_ms_until", until);
-    this.#saved = { span, until };
-  }
-
-  /** Advances to `revision`. Any skipped revisions were applied by an older litecd, and are recorded as having no span. */
-  #skipTo(store: StateStore, revision: number): void {
-    if (this.#until < revision) this.#record(store, this.#until + 1, 0);
-    this.#until = revision;
-  }
-
-  #record({ tables: { spans } }: StateStore, first: number, span: number): void {
-    if (span !== this.#newestRowSpan) spans.put({ first, span });
-    this.#newestRowSpan = span;
+    if (this.span !== this.#savedSpan) meta.putNumber("time_ms", this.span);
+    this.#savedSpan = this.span;
   }
 }

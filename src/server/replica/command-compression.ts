@@ -1,0 +1,91 @@
+/**
+ * Compresses the values of a write once, before it is proposed, and keeps compressed commands away from members that cannot read them.
+ *
+ * A member knows the cluster version only if it has applied an entry of the current term. Within that term only the leader can change the
+ * version, and a forwarded command is dropped in any other term. So if both the proposer and the leader check the version, no compressed
+ * command follows a downgrade in the log, even if the proposer lags or the leader already runs the older release.
+ */
+import { promisify } from "node:util";
+import { deflateRaw } from "node:zlib";
+import { Mutex } from "../../base/async/mutex.js";
+import type { RaftCore } from "../raft/core.js";
+import { type CompressedValues, hasCompressedValues, inflateCommand, listPuts } from "../state/command-codec.js";
+import { compress, deflateOptions, mayCompress, supportsCompression, toCompressed } from "../state/kv/compression.js";
+import type { CommandBody, StateReader } from "../state/types.js";
+import type { ProposeOptions } from "./types.js";
+
+interface CommandCompressionOptions {
+  readonly core: Pick<RaftCore, "term" | "termAt" | "appliedIndex">;
+  readonly state: Pick<StateReader, "clusterVersion">;
+  /** Whether this member has proposed a cluster version that is not applied yet. */
+  readonly isVersionPending: () => boolean;
+}
+
+/** More than this would block the main thread for over a millisecond, and is compressed on the runtime's thread pool. */
+const blockingBytesMax = 64 * 1024;
+
+export class CommandCompression {
+  private readonly options: CommandCompressionOptions;
+  /** The syncs of the log use the same pool, so only one value is compressed there at a time. */
+  private readonly pool = new Mutex();
+  /** For each connection with a write that waits for the pool: settles when its latest write has been submitted. */
+  private readonly tails = new Map<string | undefined, Promise<unknown>>();
+
+  constructor(options: CommandCompressionOptions) {
+    this.options = options;
+  }
+
+  /** Calls `submit` with a command's compressed values, if it has any. The commands of one connection are submitted in order. */
+  async prepare<Result>(
+    body: CommandBody,
+    call: Partial<ProposeOptions>,
+    submit: (values?: CompressedValues) => Promise<Result>,
+  ): Promise<Result> {
+    const values = listPuts(body).map(({ value }) => (mayCompress(value) ? value : undefined));
+    const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 0);
+    const compresses = bytes > 0 && this.isAllowed();
+    const earlier = this.tails.size === 0 ? undefined : this.tails.get(call.owner?.connection);
+    const now = (): CompressedValues | undefined =>
+      compresses ? unlessEmpty(values.map((value) => value && compress(value))) : undefined;
+    const isLarge = compresses && bytes > blockingBytesMax;
+    if (!isLarge && earlier === undefined) return submit(now());
+    const connection = call.owner?.connection;
+    // The result is wrapped, so that the next write waits only for the submission.
+    const submitted = (async () => {
+      await earlier;
+      return { result: submit(isLarge ? await this.compressInPool(values, call) : now()) };
+    })();
+    const tail = Promise.allSettled([submitted]).then(() => {
+      if (this.tails.get(connection) === tail) this.tails.delete(connection);
+    });
+    this.tails.set(connection, tail);
+    return (await submitted).result;
+  }
+
+  /** Returns a command in a form that may be proposed or appended now. */
+  admitted(data: Uint8Array): Uint8Array {
+    return hasCompressedValues(data) && !this.isAllowed() ? inflateCommand(data) : data;
+  }
+
+  private isAllowed(): boolean {
+    const { core, state, isVersionPending } = this.options;
+    const isCurrent = core.termAt(core.appliedIndex) === core.term;
+    return isCurrent && !isVersionPending() && supportsCompression(state.clusterVersion());
+  }
+
+  private async compressInPool(
+    values: CompressedValues,
+    call: Partial<ProposeOptions>,
+  ): Promise<CompressedValues | undefined> {
+    const compressed: (Uint8Array | undefined)[] = [];
+    for (const value of values) {
+      const deflate = (input: Uint8Array): Promise<Buffer> => promisify(deflateRaw)(input, deflateOptions(input));
+      compressed.push(value && toCompressed(value, await this.pool.run(() => deflate(value), call.signal, call.owner)));
+    }
+    return unlessEmpty(compressed);
+  }
+}
+
+function unlessEmpty(values: CompressedValues): CompressedValues | undefined {
+  return values.some((value) => value !== undefined) ? values : undefined;
+}

@@ -1,0 +1,85 @@
+/**
+ * Compression of single values. A compressed value consists of the dictionary's number (1 byte), the original length (4 bytes, little-endian)
+ * and a raw deflate stream. It has this form in the log and in the state, and can be inflated without any other row.
+ *
+ * Runtimes compress differently, so compressed bytes may be compared or hashed only if they come from the same log entry.
+ */
+
+import { deflateRawSync, inflateRawSync, type ZlibOptions } from "node:zlib";
+import { errorCode } from "../../../base/error-values.js";
+import { compareVersions } from "../../../base/versions.js";
+import { StorageFailure } from "../../sqlite/storage-errors.js";
+import { dictionary } from "./dictionary.js";
+
+export const dictionaryNumber = 1;
+const headerBytes = 5;
+
+/** Compressing a smaller value would cost about as much time as the rest of its put, and save little. */
+export const compressedBytesMin = 512;
+/** A value stays plain unless compression saves an eighth. */
+const ratioMax = 7 / 8;
+
+/** Random bytes have about 162 different values in such a sample, text has up to 90, and base64 has 64. */
+const sample = { bytes: 256, distinctMax: 140 } as const;
+const seen = new Uint8Array(256);
+
+/** Whether all members can read compressed values. */
+export function supportsCompression(clusterVersion: string | undefined): boolean {
+  return clusterVersion !== undefined && compareVersions(clusterVersion, "3.9.0") >= 0;
+}
+
+/** A quick test that rules out small values, and those that are already compressed or encrypted. */
+export function mayCompress(value: Uint8Array): boolean {
+  if (value.length < compressedBytesMin) return false;
+  seen.fill(0);
+  let distinct = 0;
+  for (let at = 0, step = value.length / sample.bytes; at < sample.bytes; at++) {
+    const byte = value[Math.floor(at * step)] ?? 0;
+    distinct += 1 - (seen[byte] ?? 0);
+    seen[byte] = 1;
+  }
+  return distinct <= sample.distinctMax;
+}
+
+/** Returns undefined if the value should stay plain. */
+export function compress(value: Uint8Array): Uint8Array | undefined {
+  return mayCompress(value) ? toCompressed(value, deflateRawSync(value, deflateOptions(value))) : undefined;
+}
+
+export function deflateOptions({ length }: Uint8Array): ZlibOptions {
+  return { dictionary, level: 3, chunkSize: length >> 1 };
+}
+
+/** Completes the result of deflating `value`. Returns undefined if too little is saved. */
+export function toCompressed(value: Uint8Array, deflated: Uint8Array): Uint8Array | undefined {
+  if (headerBytes + deflated.length > ratioMax * value.length) return undefined;
+  const compressed = Buffer.allocUnsafe(headerBytes + deflated.length);
+  compressed[0] = dictionaryNumber;
+  compressed.writeUInt32LE(value.length, 1);
+  compressed.set(deflated, headerBytes);
+  return compressed;
+}
+
+/** Returns the original length of the compressed value that starts at `at`. */
+export function originalBytes(bytes: Uint8Array, at = 0): number {
+  let length = 0;
+  for (let place = at + headerBytes - 1; place > at; place--) length = length * 256 + (bytes[place] ?? 0);
+  return length;
+}
+
+/** Never produces more than the recorded length. Throws StorageFailure `corrupt`. */
+export function inflate(compressed: Uint8Array): Uint8Array {
+  const length = originalBytes(compressed);
+  let cause: unknown;
+  try {
+    // With a spare byte, zlib needs no second buffer to find the end.
+    const options = { dictionary, chunkSize: length + 1, maxOutputLength: length };
+    const value = inflateRawSync(compressed.subarray(headerBytes), options);
+    if (compressed[0] === dictionaryNumber && value.length === length) return value;
+  } catch (error) {
+    // Lack of memory says nothing about the data.
+    if (!/^(Z_(?!MEM)|ERR_BUFFER_TOO_LARGE|ERR_OUT_OF_RANGE)/.test(errorCode(error))) throw error;
+    cause = error;
+  }
+  throw new StorageFailure("corrupt", "a compressed value cannot be inflated; replace this member", { cause });
+}
