@@ -16,10 +16,10 @@ interface StateUpkeepOptions {
 }
 
 /**
- * The time between two commits, which bounds how far the file lags for `sqlite3`. Each commit rewrites about eight pages, whatever it adds.
- * A killed member loses nothing, because the sentinel has its commit index.
+ * A batch is committed within `max`, which bounds how far the file lags for `sqlite3`, or once no other has followed for `quiet`. Each commit
+ * rewrites about eight pages, whatever it adds. A killed member loses nothing, because the sentinel has its commit index.
  */
-const commitMs = 1000;
+const commitMs = { max: 5000, quiet: 400 } as const;
 /** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
 const idleMs = 5000;
 /**
@@ -32,9 +32,11 @@ const stepKeysMax = 8192;
 
 export class StateUpkeep {
   private readonly options: StateUpkeepOptions;
-  private hasUncommitted = false;
+  /** Whether a batch was applied since the last tick. */
+  private hasApplied = false;
+  /** When to commit. Infinity if nothing is uncommitted. */
+  private commitAtMs = { latest: Infinity, ifQuiet: Infinity };
   private isCommitting = false;
-  private committedMs = Number.NEGATIVE_INFINITY;
   /** Initially true, because the index may lag after a crash. */
   private mayLag = true;
   /** The first tick after the last change. Undefined until that tick. */
@@ -51,7 +53,7 @@ export class StateUpkeep {
   }
 
   applied(batch: readonly Applied[]): void {
-    this.hasUncommitted = true;
+    this.hasApplied = true;
     const before = this.changeCount;
     for (const { changes } of batch)
       if (changes !== undefined) this.changeCount += changes.counts.puts + changes.counts.deletes;
@@ -61,10 +63,15 @@ export class StateUpkeep {
   }
 
   tick(nowMs: number): void {
-    if (this.hasUncommitted && !this.isCommitting && nowMs - this.committedMs >= commitMs) {
-      this.hasUncommitted = false;
+    if (this.hasApplied)
+      this.commitAtMs = {
+        latest: Math.min(this.commitAtMs.latest, nowMs + commitMs.max),
+        ifQuiet: nowMs + commitMs.quiet,
+      };
+    this.hasApplied = false;
+    if (!this.isCommitting && nowMs >= Math.min(this.commitAtMs.latest, this.commitAtMs.ifQuiet)) {
+      this.commitAtMs = { latest: Infinity, ifQuiet: Infinity };
       this.isCommitting = true;
-      this.committedMs = nowMs;
       this.options.state.commit(() => (this.isCommitting = false));
     }
     this.quietSinceMs ??= nowMs;

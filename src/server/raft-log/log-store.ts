@@ -51,8 +51,13 @@ import {
 export const logFile = "raft.db";
 export const sentinelFile = "raft.sentinel";
 
-/** Pages of 1 KiB would write 15% fewer bytes for a single entry, but take almost twice the CPU time for large entries. */
-const smallPageBytes = 2048;
+/** An append writes about four pages. Larger ones would take less CPU time for large entries, but write more for a single small one. */
+const smallPageBytes = 1024;
+/**
+ * The log reuses the pages of compacted entries, and a checkpoint copies each page once. A WAL that is several times as large as the file
+ * therefore saves most of the copying. A log above `usedBytesMax` is checkpointed early, because appends wait for the checkpoint.
+ */
+const longWal = { factor: 3, usedBytesMax: 24 * 1024 * 1024, reviewBytes: 1024 * 1024 } as const;
 /** A log with more data than this keeps its page size at startup, because the conversion would delay the start. */
 const convertedBytesMax = 16 * 1024 * 1024;
 /** A compaction inserts the remaining entries again only if they have at most this much data. */
@@ -105,7 +110,7 @@ export function openLogDatabase({ dir, defersSync, smallPages, unsafeNoFsync }: 
       synchronous: unsafeNoFsync === true ? "OFF" : defersSync === true ? "NORMAL" : "FULL",
       lockingMode: "exclusive",
       newPageBytes: smallPages === true ? smallPageBytes : standardPageBytes,
-      walAutocheckpointPages: checkpointBytes / standardPageBytes,
+      walAutocheckpointPages: checkpointBytes.min / standardPageBytes,
       closesLast: true,
       journalSizeLimitBytes: 64 * 1024 * 1024,
       cacheSizeKib: 8 * 1024,
@@ -149,6 +154,9 @@ class SqliteLogStore implements PipelinedLogStore {
   #syncing: DurablePoint | undefined;
   /** The last index that {@link check} has verified. */
   #checkedTo = 0;
+  #walBytesMax = Number.POSITIVE_INFINITY;
+  /** The size of the entries that were appended since the checkpoints were last scheduled. */
+  #unreviewedBytes = 0;
 
   constructor(database: Database, options: LogStoreOptions) {
     this.#database = database;
@@ -177,6 +185,7 @@ class SqliteLogStore implements PipelinedLogStore {
         this.#sentinel.create(this.#last, this.#ballot);
       else this.#sentinel.write(this.#last, this.#ballot);
       if (options.smallPages === true) useSmallPages(database);
+      this.#scheduleCheckpoints();
       database.writeDurably(() => {
         this.#countBoot();
         // The Raft core relies on the commit index of its hard state being durable.
@@ -275,10 +284,20 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   limitWal(bytesMax: number): void {
+    this.#walBytesMax = bytesMax;
+    this.#scheduleCheckpoints();
+    if (walFileBytes(this.#database.path) > bytesMax) this.#database.checkpoint("TRUNCATE");
+  }
+
+  #scheduleCheckpoints(): void {
     const database = this.#database;
+    const pageBytes = database.pragma("page_size");
+    const mayBeLong = this.#walBytesMax >= checkpointBytes.max && usedBytes(database) <= longWal.usedBytesMax;
+    const longBytes = mayBeLong ? longWal.factor * database.pragma("page_count") * pageBytes : 0;
+    const bytes = Math.min(Math.max(longBytes, checkpointBytes.min), checkpointBytes.max);
     // SQLite's own checkpoint does not check the free space. It could take the rest of the disk in one step.
-    database.setAutocheckpoint(bytesMax < checkpointBytes ? 0 : checkpointBytes / database.pragma("page_size"));
-    if (walFileBytes(database.path) > bytesMax) database.checkpoint("TRUNCATE");
+    database.setAutocheckpoint(this.#walBytesMax < checkpointBytes.min ? 0 : bytes / pageBytes);
+    this.#unreviewedBytes = 0;
   }
 
   close(): void {
@@ -297,6 +316,8 @@ class SqliteLogStore implements PipelinedLogStore {
       if (hard !== undefined) this.#statements.putHard.run(toHardRow(hard));
       if (compact !== undefined) this.#compact(compact);
     });
+    for (const { data } of entries) this.#unreviewedBytes += data.length;
+    if (this.#unreviewedBytes >= longWal.reviewBytes) this.#scheduleCheckpoints();
   }
 
   /**
@@ -469,9 +490,11 @@ class SqliteLogStore implements PipelinedLogStore {
 }
 
 function useSmallPages(database: Database): void {
-  const usedBytes = (database.pragma("page_count") - database.pragma("freelist_count")) * database.pragma("page_size");
-  if (usedBytes <= convertedBytesMax) database.changePageSize(smallPageBytes);
-  database.setAutocheckpoint(checkpointBytes / database.pragma("page_size"));
+  if (usedBytes(database) <= convertedBytesMax) database.changePageSize(smallPageBytes);
+}
+
+function usedBytes(database: Database): number {
+  return (database.pragma("page_count") - database.pragma("freelist_count")) * database.pragma("page_size");
 }
 
 /** Tables with a single row each. A member cannot start without these rows. */

@@ -61,8 +61,8 @@ export interface LogBatch {
   readonly install: SnapshotMeta | undefined;
 }
 
-/** Size of the log's WAL at which a commit runs a checkpoint. */
-export const checkpointBytes = 16 * 1024 * 1024;
+/** Bounds for the size of the log's WAL at which a commit runs a checkpoint. */
+export const checkpointBytes = { min: 16 * 1024 * 1024, max: 56 * 1024 * 1024 } as const;
 
 /** An inclusive range of indexes. A read returns as many of its entries as fit in `bytesMax`, but at least one. */
 export interface LogRead {
@@ -88,7 +88,7 @@ export interface LogStore {
   /** Verifies the checksums of up to `rowsMax` entries, continuing where the previous call stopped. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
   /**
-   * Empties the WAL if it is larger than `bytesMax`, and if the disk has space for the checkpoint. A limit below {@link checkpointBytes}
+   * Empties the WAL if it is larger than `bytesMax`, and if the disk has space for the checkpoint. A limit below `checkpointBytes.min`
    * also suspends SQLite's own checkpoints, so the caller must then call this method regularly.
    */
   limitWal(bytesMax: number): void;

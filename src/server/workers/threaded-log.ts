@@ -58,7 +58,7 @@ export function threadedLog(
     check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
     limitWal: (bytesMax) => {
       // With plenty of disk space, an idle store thread is not woken.
-      const isLimited = bytesMax < checkpointBytes;
+      const isLimited = bytesMax < checkpointBytes.max;
       if (isLimited || wasLimited) link.call("limitLogWal", bytesMax, () => undefined);
       wasLimited = isLimited;
     },

@@ -238,11 +238,9 @@ class ThreadedState implements StateRunner {
   /** Takes note of what the store thread's work has changed, and returns the work's result. */
   private wrote<Result>({ result, pages, tables }: Written<Result>): Result {
     this.hasUncommitted = pages === undefined;
-    if (pages !== undefined) {
-      // Any commit makes `commit` return at once, so the next read must not use an earlier snapshot.
-      this.handle.invalidate("no auth");
-      this.checkpoints.changed(pages);
-    }
+    // Any commit makes `commit` return at once, so the next read must not use an earlier snapshot.
+    if (pages !== undefined) this.handle.invalidate("no auth");
+    this.checkpoints.changed(pages ?? 0);
     if (tables === undefined || this.closing) return result;
     addNewTables(this.opened.recent, tables);
     this.owner.addTables(tables);

@@ -27,10 +27,10 @@ export interface CheckpointOptions {
 /** A checkpoint is worthwhile once this many pages have been written to the WAL. */
 const pagesMin = 1000;
 /**
- * Under load, the next checkpoint waits until `intervalMs` has passed or `pagesMax` pages have been written. With fewer checkpoints, a
+ * Under load, the next checkpoint waits until `pagesMax` pages have been written, or nothing for `quietMs`. With fewer checkpoints, a
  * frequently changed page is copied less often.
  */
-const intervalMs = 1000;
+const quietMs = 1000;
 const pagesMax = 16_000;
 
 /** The WAL is synced once this many pages have been written since the last sync. */
@@ -47,8 +47,8 @@ export class Checkpoints {
   private readonly options: CheckpointOptions;
   private uncheckpointedPages = 0;
   private unsyncedPages = 0;
-  /** When the last checkpoint began. */
-  private begunMs = Number.NEGATIVE_INFINITY;
+  /** When the state last changed, with or without a commit. */
+  private changedMs = Number.NEGATIVE_INFINITY;
   /** While checkpoints are postponed: the number of uncheckpointed pages at which they resume. */
   private postponedPagesMax: number | undefined;
   private inProgress = false;
@@ -110,9 +110,10 @@ export class Checkpoints {
     else this.postponedPagesMax = 2 * this.uncheckpointedPages + pagesMax;
   }
 
-  /** Call after each commit, with the number of pages that it wrote. */
+  /** Call after each write, with the number of pages that its commit wrote, or 0 if it has not been committed. */
   changed(pages: number): void {
     if (this.stopped) return;
+    this.changedMs = performance.now();
     this.uncheckpointedPages += pages;
     this.unsyncedPages += pages;
     if (this.options.syncs && this.unsyncedPages >= unsyncedPagesMax && this.wal.sync()) this.unsyncedPages = 0;
@@ -124,7 +125,6 @@ export class Checkpoints {
   begin(): void {
     const truncations = this.truncations.length;
     if (this.inProgress || this.stopped || (truncations === 0 && !this.isDue())) return;
-    this.begunMs = performance.now();
     this.inProgress = true;
     this.uncheckpointedPages = 0;
     const end = (): void => {
@@ -167,7 +167,7 @@ export class Checkpoints {
 
   private isDue(): boolean {
     if (this.uncheckpointedPages < pagesMin || this.postponedPagesMax !== undefined) return false;
-    return performance.now() - this.begunMs >= intervalMs || this.uncheckpointedPages >= pagesMax;
+    return performance.now() - this.changedMs >= quietMs || this.uncheckpointedPages >= pagesMax;
   }
 
   private checkpointMost(then: () => void): void {

@@ -70,6 +70,8 @@ export function stateBootstrapFromLog({
 
 /** Rows examined per step of physical compaction: about a millisecond of work. */
 const compactRowsMax = 1000;
+/** At most this many steps share a commit, which bounds its duration. */
+const sharedCompactSteps = 8;
 
 /** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
 export function openState(options: StateOptions): State & Pick<StateStore, "abandon"> {
@@ -134,6 +136,8 @@ class SqliteState implements State {
   readonly reader: LocalReader;
   readonly #store: StateStore;
   readonly #markIntervalEntries: number | undefined;
+  readonly #groupCommit: boolean;
+  #compactSteps = 0;
   readonly #counters = new Counters();
   readonly #machine: CommandMachine;
   readonly #selfCheck: SelfCheck;
@@ -141,6 +145,7 @@ class SqliteState implements State {
   constructor(store: StateStore, options: Pick<StateOptions, "markIntervalEntries" | "groupCommit" | "responder">) {
     const { markIntervalEntries, groupCommit = false, responder } = options;
     this.#store = store;
+    this.#groupCommit = groupCommit;
     this.#selfCheck = new SelfCheck(store);
     this.#markIntervalEntries = markIntervalEntries;
     const counters = this.#counters;
@@ -202,12 +207,10 @@ class SqliteState implements State {
 
   compactStep(rowsMax = compactRowsMax, probe?: StateProbe, upTo = Infinity): boolean {
     const { compactRevision } = this.#counters;
-    const { deleted, more } = compactStep(
-      this.#store,
-      Math.min(upTo, compactRevision),
-      rowsMax,
-      upTo >= compactRevision,
-    );
+    const { deleted, more } = compactStep(this.#store, Math.min(upTo, compactRevision), rowsMax, {
+      isLatest: upTo >= compactRevision,
+      defersCommit: this.#groupCommit && ++this.#compactSteps % sharedCompactSteps !== 0,
+    });
     if (deleted > 0) probe?.deleted(deleted);
     return more;
   }

@@ -108,6 +108,11 @@ export class StateWriter {
     }, "leave open");
   }
 
+  /** Runs `work`, whose changes other connections need not see before the next commit, and leaves the transaction open. */
+  writeUnobserved<T>(work: () => T): T {
+    return this.#database.write(() => this.tables.storedKeys.write(work), "leave open");
+  }
+
   /** Shows the last batch to the other connections without a commit. Returns false if the batch has to be committed now. */
   deferCommit(counters: PendingCounters): boolean {
     return this.#recent.publish(counters);

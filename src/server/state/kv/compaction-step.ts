@@ -45,7 +45,7 @@ export function compactStep(
   store: StateStore,
   compactRevision: number,
   rowsMax: number,
-  isLatest: boolean,
+  { isLatest, defersCommit }: { readonly isLatest: boolean; readonly defersCommit: boolean },
 ): CompactedStep {
   const { compactCursor, revisions, timestamps, spans } = store.tables;
   if (store.read(() => compactCursor.get()) === undefined) return nothingLeft;
@@ -55,7 +55,7 @@ export function compactStep(
     store.writer.mergeStep(rowsMax);
     return { deleted: 0, more: true };
   }
-  return store.write(() => {
+  const step = store.writer.writeUnobserved(() => {
     const first = compactCursor.get() ?? 0n;
     const end = revisionId(isLatest ? compactRevision + 1 : compactRevision, 0);
     const last = revisions.stepEnd(first, end, rowsMax);
@@ -72,6 +72,9 @@ export function compactStep(
     compactCursor.put(last + 1n);
     return { deleted: previous + tombstones, more: true };
   });
+  // Consecutive steps change the same pages, and new rows reuse those that were freed. A shared commit writes each of them once.
+  if (!step.more || !defersCommit) store.writer.commit();
+  return step;
 }
 
 /**
