@@ -2,6 +2,7 @@
  * gRPC framing over HTTP/2, for client and peer connections. Covers the headers and trailers of a call, and length-prefixed messages: a
  * 1-byte compressed flag, a 4-byte length, and the message itself. Outgoing messages are copied once, and incoming messages are not copied.
  */
+
 import { isUtf8 } from "node:buffer";
 import { BinaryReader, type BinaryWriter } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../proto/encoded.js";
@@ -10,6 +11,7 @@ import { Code, WireError, type WireStatus } from "../../proto/status.js";
 import { errorMessage } from "../base/error-values.js";
 import { nodeZlib } from "../base/lazy-builtins.js";
 import type { FieldMap } from "../http2/headers.js";
+import { type OutgoingBytes, toBytes } from "../http2/outgoing-bytes.js";
 import { ReceiveBuffer } from "../http2/receive-buffer.js";
 
 /** Size of the prefix of each message. */
@@ -146,7 +148,7 @@ const copiedBytesMax = 4 * 1024;
 const messageBytesMax = 2 ** 31 - 1;
 
 /** Frames a message that was encoded in chunks. Throws a WireError if it exceeds the maximum message size. */
-export function frameChunks(chunks: readonly Uint8Array[]): readonly Uint8Array[] {
+export function frameChunks(chunks: readonly OutgoingBytes[]): readonly OutgoingBytes[] {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
   if (bytes > messageBytesMax) {
     const message = `grpc: trying to send message larger than max (${bytes} vs. ${messageBytesMax})`;
@@ -154,7 +156,7 @@ export function frameChunks(chunks: readonly Uint8Array[]): readonly Uint8Array[
   }
   const header = Buffer.from(frameHeader);
   header.writeUInt32BE(bytes, 1);
-  return bytes <= copiedBytesMax ? [Buffer.concat([header, ...chunks])] : [header, ...chunks];
+  return bytes <= copiedBytesMax ? [Buffer.concat([header, ...chunks.map(toBytes)])] : [header, ...chunks];
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   parseResponseHeaders,
   parseTrailers,
 } from "./headers.js";
+import { type OutgoingBytes, toBytes } from "./outgoing-bytes.js";
 import { errorCode, errorCodeName, framePayloadBytes, frameType, int31Max } from "./protocol.js";
 import { UnreadData } from "./receive-buffer.js";
 
@@ -56,7 +57,7 @@ export interface StreamHost {
 }
 
 interface Chunk {
-  readonly bytes: Uint8Array;
+  bytes: OutgoingBytes;
   readonly sent: SentCallback | undefined;
 }
 
@@ -175,7 +176,7 @@ export class Stream {
    * Sends data. Returns false if the buffer is full, in which case the caller should wait for `onDrain`. The bytes must not be modified
    * until `sent` is called.
    */
-  write(bytes: Uint8Array, sent?: SentCallback): boolean {
+  write(bytes: OutgoingBytes, sent?: SentCallback): boolean {
     if (this.isOver || this.sending !== "open") {
       sent?.("dropped");
       return true;
@@ -264,11 +265,12 @@ export class Stream {
       this.sendEnd();
       return 0;
     }
+    const data = (first.bytes = toBytes(first.bytes));
     const from = this.firstSentBytes;
     const bytes = Math.min(first.bytes.length - from, this.sendWindowBytes, bytesMax, framePayloadBytes);
     const isWhole = from + bytes === first.bytes.length;
     const isLast = isWhole && this.chunks.length === 1 && this.sending === "ending" && this.trailers === undefined;
-    const part = bytes === first.bytes.length ? first.bytes : first.bytes.subarray(from, from + bytes);
+    const part = bytes === data.length ? data : data.subarray(from, from + bytes);
     this.host.writeData(this, part, isLast ? "end of stream" : "more to come");
     this.recordActivity();
     this.sendWindowBytes -= bytes;

@@ -19,7 +19,7 @@ import type { Replica } from "../replica/types.js";
 
 /** Returns a response as a decoded message, for callers inside the server. */
 export function decoded<Response>(type: rpc.MessageFns<Response>, response: Response | Encoded): Response {
-  return response instanceof Encoded ? type.decode(Buffer.concat(response.chunks)) : response;
+  return response instanceof Encoded ? type.decode(Buffer.concat(response.produce())) : response;
 }
 
 /**

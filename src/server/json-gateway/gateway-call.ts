@@ -2,6 +2,7 @@
  * A single JSON gateway call. To the gRPC server, the call looks like an HTTP/2 stream of gRPC frames. The client sends and receives JSON
  * over HTTP or a WebSocket.
  */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
@@ -12,6 +13,7 @@ import { errorMessage } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { SentCallback } from "../../http2/frames.js";
+import { type OutgoingBytes, toBytes } from "../../http2/outgoing-bytes.js";
 import type { End, StreamListener } from "../../http2/stream.js";
 import type { VirtualConnection } from "../../serving/grpc/connection.js";
 import type { CallStream } from "../../serving/grpc/server-call.js";
@@ -54,7 +56,7 @@ const bufferedBytesMax = 16 * 1024;
 
 /** A response frame, or part of one. */
 interface ResponseFrame {
-  readonly bytes: Buffer;
+  readonly bytes: OutgoingBytes;
   readonly sent: SentCallback | undefined;
 }
 
@@ -160,12 +162,12 @@ export class GatewayCall implements CallStream {
     if (end === "end of stream") this.conclude(parseStatus(fields));
   }
 
-  write(bytes: Uint8Array, sent?: SentCallback): boolean {
+  write(bytes: OutgoingBytes, sent?: SentCallback): boolean {
     if (this.hasEnded) {
       sent?.("dropped");
       return true;
     }
-    this.responses.push({ bytes: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length), sent });
+    this.responses.push({ bytes, sent });
     this.waitingBytes += bytes.length;
     this.writeNext();
     this.needsDrain ||= this.waitingBytes >= bufferedBytesMax;
@@ -206,7 +208,8 @@ export class GatewayCall implements CallStream {
       return;
     }
     this.isWriting = true;
-    this.writeChunks(this.toJsonChunks(next.bytes), () => {
+    const { buffer, byteOffset, length } = toBytes(next.bytes);
+    this.writeChunks(this.toJsonChunks(Buffer.from(buffer, byteOffset, length)), () => {
       this.isWriting = false;
       this.waitingBytes -= next.bytes.length;
       next.sent?.("sent");

@@ -167,7 +167,7 @@ function measure<Req, Res>(
   const req = request as Req;
   const requestBytes = encodedLength((writer) => requests.encode(req, writer));
   if (response instanceof Encoded) {
-    const [head = new Uint8Array()] = response.chunks;
+    const [head = new Uint8Array()] = response.produce(1);
     const responseBytes = response.chunks.reduce((sum, { length }) => sum + length, 0);
     return { req, res: responses.decode(head), sizes: { requestBytes, responseBytes } };
   }

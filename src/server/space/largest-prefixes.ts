@@ -1,4 +1,4 @@
-/** Finds the key prefixes that hold the most live data, for the log of a member whose store is full. */
+/** Finds the key prefixes that hold the most live data, in stored bytes, for the log of a member whose store is full. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { pause } from "../../base/async/cancellation.js";
 import { goQuote } from "../../base/go/go-formats.js";

@@ -172,6 +172,7 @@ export type Member = StoredMember;
 
 /** A chunk of a range: its encoded key-value pairs, and whether more pairs follow. */
 export interface RangeChunk {
+  /** As stored, so their values may be compressed. `encodePairs` and `decodePair` inflate them. */
   readonly pairs: readonly Uint8Array[];
   readonly more: boolean;
   /** The store's revision at the time of the read. */

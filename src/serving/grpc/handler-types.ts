@@ -1,5 +1,7 @@
 /** Types of RPC handlers. A handler is a plain function of a request and its context, and does not depend on the transport. */
+
 import type { Owner } from "../../base/async/fair-queue.js";
+import { type OutgoingBytes, toBytes } from "../../http2/outgoing-bytes.js";
 import type { CallAccount } from "./accounts.js";
 
 /**
@@ -61,9 +63,14 @@ export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallConte
 
 /** A response that is already encoded as protobuf. The chunks together form one message, and no field spans two chunks. */
 export class Encoded {
-  readonly chunks: readonly Uint8Array[];
+  readonly chunks: readonly OutgoingBytes[];
 
-  constructor(chunks: readonly Uint8Array[]) {
+  constructor(chunks: readonly OutgoingBytes[]) {
     this.chunks = chunks;
+  }
+
+  /** Produces the first `count` chunks, or all of them. */
+  produce(count?: number): Uint8Array[] {
+    return this.chunks.slice(0, count).map(toBytes);
   }
 }

@@ -18,6 +18,7 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
+import type { OutgoingBytes } from "../../http2/outgoing-bytes.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -342,7 +343,7 @@ export class Call implements CallContext, StreamListener {
    * Counts a unary response against the connection's memory limit. A stream has its own backpressure, and its client may read on only after
    * another call has returned. Returns a callback to run when the response has been sent or dropped.
    */
-  private trackResponse({ length }: Uint8Array): (() => void) | undefined {
+  private trackResponse({ length }: OutgoingBytes): (() => void) | undefined {
     if (length < largeResponseBytes) return undefined;
     if (!this.streaming) this.host.load.chargeResponse(length);
     this.movedMs = this.host.options.clock.monotonicMs();
@@ -377,7 +378,7 @@ export class Call implements CallContext, StreamListener {
   }
 
   /** Returns the chunks of a message's frame, and counts the message as sent. */
-  private frame<Message>(codec: Codec<Message>, message: Message | Encoded): readonly Uint8Array[] {
+  private frame<Message>(codec: Codec<Message>, message: Message | Encoded): readonly OutgoingBytes[] {
     const frame = message instanceof Encoded ? frameChunks(message.chunks) : [encodeFrame(codec, message)];
     this.counts.sent += 1;
     const bytes = frame.reduce((sum, { length }) => sum + length, 0) - frameHeaderBytes;
@@ -387,7 +388,7 @@ export class Call implements CallContext, StreamListener {
   }
 
   /** Returns false under backpressure. */
-  private write(frame: readonly Uint8Array[]): boolean {
+  private write(frame: readonly OutgoingBytes[]): boolean {
     let isWritable = true;
     for (const chunk of frame) isWritable = this.incoming.stream.write(chunk, this.trackResponse(chunk));
     return isWritable;

@@ -2,7 +2,7 @@
 
 import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { keyText } from "../../../base/keys/keys.js";
-import type { Encoded } from "../../../serving/grpc/handler-types.js";
+import { Encoded } from "../../../serving/grpc/handler-types.js";
 import type { Replica } from "../../replica/types.js";
 import type { Caller } from "../../state/auth/auth-types.js";
 import type { ApiDependencies } from "../dependencies.js";
@@ -66,15 +66,17 @@ export class RangeResponseCache {
     return found;
   }
 
-  /** Caches a response that was read at `revision`. */
-  store(request: RangeRequest, revision: number, response: Encoded): void {
+  /** Caches a response that was read at `revision`, and returns the response to send. */
+  store(request: RangeRequest, revision: number, response: Encoded): Encoded {
     const bytes = overheadBytes + response.chunks.reduce((sum, { length }) => sum + length, 0);
-    if (request.revision > 0n || bytes > responseBytesMax) return;
+    if (request.revision > 0n || bytes > responseBytesMax) return response;
     this.invalidateIfStale(this.replica.state.revision());
-    if (revision !== this.revision) return;
+    if (revision !== this.revision) return response;
     if (this.bytes + bytes > bytesMax / 2) this.startGeneration(this.newer);
-    this.newer.set(cacheKey(request), response);
+    const complete = response.chunks.length === 1 ? response : new Encoded(response.produce());
+    this.newer.set(cacheKey(request), complete);
     this.bytes += bytes;
+    return complete;
   }
 
   /** Clears the cache if the revision or the term has changed, since response headers contain both. */

@@ -2,12 +2,20 @@
  * The chunked strategy: reads a range in chunks at one revision, and yields to the event loop between them. Most ranges end within
  * the first chunk. A chunk at a revision far in the past is slow however few keys it has, so the range thread reads it.
  */
+
 import { encoded } from "../../../../proto/encoded.js";
 import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { abortError, yieldToEventLoop } from "../../../base/async/cancellation.js";
 import { Encoded } from "../../../serving/grpc/handler-types.js";
-import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/kv/range-chunks.js";
+import { isCompressed, plainPairBytes } from "../../state/kv/key-value-codec.js";
+import {
+  ChunkCursor,
+  encodedPairsBytes,
+  encodePairs,
+  firstChunkRequest,
+  splitPairs,
+} from "../../state/kv/range-chunks.js";
 import type { RangeChunk, WholeRead } from "../../state/types.js";
 import { callerOwner } from "../call-options.js";
 import { measureRead, needsWorker, runOnWorkerIfLong } from "../local-reads.js";
@@ -34,9 +42,7 @@ export async function readChunked(call: RangeCall, offload: boolean): Promise<En
         ? await readOtherChunks(call, first, offload)
         : { pairs: first.pairs, rest: [], taken: first.pairs.length, more: false, revision: first.revision };
       const fields = { header: headerAt(deps.replica, revision), kvs: [], more, count: BigInt(count ?? taken) };
-      const response = new Encoded([...encodeResponse(fields, pairs), ...rest]);
-      deps.responseCache.store(request, revision, response);
-      return response;
+      return deps.responseCache.store(request, revision, new Encoded([...encodeResponse(fields, pairs), ...rest]));
     } catch (error) {
       const compacted = error instanceof WireError && error.message === status.Compacted.message;
       if (!compacted || request.revision > 0n) throw error;
@@ -82,7 +88,7 @@ async function readChunkOnWorkerIfLong(call: RangeCall, read: ChunkRead): Promis
 
 /** A complete range. `pairs` are those of the first chunk, and `rest` holds the other chunks, each encoded as a `kvs` field. */
 interface Chunks extends RangeChunk {
-  readonly rest: readonly Uint8Array[];
+  readonly rest: Encoded["chunks"];
   readonly taken: number;
 }
 
@@ -92,12 +98,14 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
   const size = { keys: firstChunkKeys, bytes: deps.limits.requestBytesMax };
   let cursor = ChunkCursor.after(request, first, size);
   let { pairs } = first;
-  const rest: Uint8Array[] = [];
+  const rest: Encoded["chunks"][number][] = [];
   const append = async (): Promise<void> => {
     const chunk = await readNextChunk(call, cursor);
-    for (const group of groupIntoChunks(chunk.pairs)) rest.push(encodePairs(group));
+    for (const group of groupIntoChunks(chunk.pairs)) rest.push(encodeLater(group));
   };
-  const slice = offload ? await deps.workerSlices.read(call, request, cursor.position) : undefined;
+  // Compressed pairs are quick to read. Most of their cost is in the inflation, which overlaps with sending only on this thread.
+  const slice =
+    offload && !pairs.some(isCompressed) ? await deps.workerSlices.read(call, request, cursor.position) : undefined;
   if (slice !== undefined) {
     // Check again, because the caller's permissions may have changed since the first chunk.
     deps.replica.state.assertAllowed({ caller, accessType: "read" }, request);
@@ -107,7 +115,11 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
     cursor = ChunkCursor.after(request, { pairs: last === undefined ? [] : [last], more, revision }, size);
     cursor.taken = pairs.length + slice.taken;
   }
-  while (!cursor.isDone && cursor.taken < concurrentMax.keys && totalBytes([...pairs, ...rest]) < concurrentMax.bytes) {
+  while (
+    !cursor.isDone &&
+    cursor.taken < concurrentMax.keys &&
+    encodedPairsBytes(pairs) + totalBytes(rest) < concurrentMax.bytes
+  ) {
     await append();
   }
   if (!cursor.isDone) {
@@ -131,7 +143,7 @@ export async function readNextChunk(call: RangeCall, cursor: ChunkCursor): Promi
   return chunk;
 }
 
-function totalBytes(parts: readonly Uint8Array[]): number {
+function totalBytes(parts: Encoded["chunks"]): number {
   return parts.reduce((sum, { length }) => sum + length, 0);
 }
 
@@ -142,16 +154,22 @@ export async function yieldBetweenChunks({ deps, context }: RangeCall): Promise<
 }
 
 /** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
-const chunkBytesMax = 2 ** 20;
+const chunkBytesMax = 2 ** 18;
 
 /**
- * Encodes a response as chunks. The key-value pairs in `pairs` are already in wire format, so each is copied only once. `response` holds
+ * Encodes a response as chunks. The key-value pairs in `pairs` are already encoded, so each is copied only once. `response` holds
  * all other fields.
  */
-function encodeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
+function encodeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): Encoded["chunks"] {
   const head = encoded((writer) => RangeResponse.encode(response, writer));
   const [first = [], ...others] = groupIntoChunks(pairs);
-  return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
+  return [encodePairs(first, head), ...others.map(encodeLater)];
+}
+
+/** Leaves compressed values as they are until they are sent, so that a large response waits in a fraction of the memory. */
+function encodeLater(pairs: readonly Uint8Array[]): Encoded["chunks"][number] {
+  if (!pairs.some(isCompressed)) return encodePairs(pairs);
+  return { length: encodedPairsBytes(pairs), produce: () => encodePairs(pairs) };
 }
 
 /** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */
@@ -159,12 +177,13 @@ function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8
   const chunks: Uint8Array[][] = [];
   let bytes = chunkBytesMax;
   for (const pair of pairs) {
-    if (bytes + pair.length > chunkBytesMax) {
+    const length = plainPairBytes(pair);
+    if (bytes + length > chunkBytesMax) {
       chunks.push([]);
       bytes = 0;
     }
     chunks.at(-1)?.push(pair);
-    bytes += pair.length;
+    bytes += length;
   }
   return chunks;
 }

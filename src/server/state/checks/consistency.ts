@@ -10,7 +10,7 @@ import { crc32, type KeyRow } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { SnapshotTables, type StateTables } from "../file/state-tables.js";
 import { type KeyRef, keyColumns, type StoredKeyRow } from "../index/key-table.js";
-import { decodeStored, plainPairBytes } from "../kv/key-value-codec.js";
+import { decodePair, decodeStored, plainPairBytes } from "../kv/key-value-codec.js";
 import { follows, idMax, revisionId, revisionOf, type StoredRevision } from "../kv/revision-table.js";
 import { contiguousHistoryStart } from "../kv/watch-history.js";
 
@@ -146,7 +146,7 @@ function checkChanges({ revisions, meta }: StateTables, bounds: HistoryBounds, b
       assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
       preceding = id;
     }
-    const { key, version } = decodeStored(kv);
+    const { key, version } = decodePair(kv);
     savedBytes += plainPairBytes(kv) - kv.length;
     const keyHash = crc32(key);
     balance.add(keyHash, id, 1);

@@ -111,8 +111,28 @@ export function isCompressed(kv: Uint8Array): boolean {
 /** Returns a stored pair as clients receive it. */
 export function plainPair(kv: Uint8Array): Uint8Array {
   if (!isCompressed(kv)) return kv;
-  const pair = decodePair(kv);
-  return Buffer.from(encodeWithValue(pair, pair));
+  const plain = Buffer.allocUnsafe(plainPairBytes(kv));
+  writePlainPair(plain, 0, kv);
+  return plain;
+}
+
+/** Copies {@link plainPair} into `target`. */
+export function writePlainPair(target: Uint8Array, start: number, kv: Uint8Array): void {
+  const keyEnd = keyFieldBytes(kv);
+  if (kv[keyEnd] !== compressedTag) return target.set(kv, start);
+  const numbersStart = readVarint(kv, keyEnd + 1) + varintEnd;
+  const value = inflate(kv.subarray(varintEnd, numbersStart));
+  target.set(kv.subarray(0, keyEnd), start);
+  let [from, at] = [numbersStart, start + keyEnd];
+  // The revisions and the version precede the value, and the lease follows it.
+  while (from < kv.length && kv[from] !== 0x30) {
+    readVarint(kv, from + 1);
+    while (from < Math.min(varintEnd, kv.length)) target[at++] = kv[from++] ?? 0;
+  }
+  target[at] = 0x2a;
+  at = writeVarint(target, at + 1, value.length);
+  target.set(value, at);
+  target.set(kv.subarray(from), at + value.length);
 }
 
 /** Returns the length of {@link plainPair} without inflating. Limits on memory must count this size. */

@@ -5,7 +5,7 @@ import { noBytes } from "../../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../../base/keys/keys.js";
 import { varintBytes } from "../../../base/varint.js";
 import type { ChunkPosition, RangeChunk } from "../types.js";
-import { decodeKey, keyFieldBytes } from "./key-value-codec.js";
+import { decodeKey, keyFieldBytes, plainPairBytes, writePlainPair } from "./key-value-codec.js";
 
 /**
  * Maximum number of keys per chunk. The limit applies even to small keys, because a client's decoded objects take many times more memory
@@ -55,7 +55,7 @@ export class ChunkCursor {
   advance({ pairs, more }: RangeChunk): void {
     const { keys, bytes, revision } = this.position;
     const last = pairs.at(-1);
-    const chunkBytes = pairs.reduce((sum, { length }) => sum + length, 0);
+    const chunkBytes = pairs.reduce((sum, pair) => sum + plainPairBytes(pair), 0);
     this.position = { keys: nextChunkKeys(chunkBytes, keys, bytes), bytes, lastKey: last && decodeKey(last), revision };
     this.taken += pairs.length;
     this.more = more;
@@ -83,20 +83,29 @@ const kvsTag = 0x12;
  * result.
  */
 export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = noBytes): Uint8Array {
-  let size = before.length;
-  for (const { length } of pairs) size += 1 + varintBytes(length) + length;
-  const bytes = Buffer.allocUnsafe(size);
+  const bytes = Buffer.allocUnsafe(before.length + encodedPairsBytes(pairs));
   bytes.set(before);
   let at = before.length;
   for (const pair of pairs) {
     bytes[at++] = kvsTag;
-    let rest = pair.length;
+    const length = plainPairBytes(pair);
+    let rest = length;
     for (; rest > 0x7f; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80;
     bytes[at++] = rest;
-    bytes.set(pair, at);
-    at += pair.length;
+    writePlainPair(bytes, at, pair);
+    at += length;
   }
   return bytes;
+}
+
+/** Returns the length of the field that {@link encodePairs} writes. */
+export function encodedPairsBytes(pairs: readonly Uint8Array[]): number {
+  let size = 0;
+  for (const pair of pairs) {
+    const length = plainPairBytes(pair);
+    size += 1 + varintBytes(length) + length;
+  }
+  return size;
 }
 
 /** Splits an encoded `kvs` field, and yields each key-value pair without decoding it. */

@@ -13,7 +13,6 @@ import {
   decodeStored,
   encodeWithValue,
   noBytes,
-  plainPair,
   plainPairBytes,
 } from "./key-value-codec.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
@@ -52,7 +51,7 @@ export function range(
 
 /**
  * Reads one chunk of a large range, so that the event loop can run between chunks. Reading a million keys at once would block the event
- * loop for seconds, which could trigger a leader election. The key-value pairs are returned still encoded, and the remaining keys are not
+ * loop for seconds, which could trigger a leader election. The key-value pairs are returned as they are stored, and the remaining keys are not
  * counted.
  */
 export function rangeChunk(
@@ -86,21 +85,6 @@ function trimChunk(found: readonly Uint8Array[], limit: number, bytesMax: number
   for (let bytes = 0; taken < length && bytes < bytesMax; taken += 1) bytes += plainPairBytes(found[taken] ?? noBytes);
   const more = taken < found.length;
   return { pairs: more ? found.slice(0, taken) : found, more };
-}
-
-/** Trims a scan of changes, and converts only the pairs that remain. */
-function storedChunk(
-  found: readonly StoredRevision[],
-  limit: number,
-  bytesMax: number,
-  toWire: (kv: Uint8Array) => Uint8Array,
-): Chunk {
-  const { pairs, more } = trimChunk(
-    found.map(({ kv }) => kv),
-    limit,
-    bytesMax,
-  );
-  return { pairs: pairs.map(toWire), more };
 }
 
 function isNewest({ revision }: RangeRequest, readable: ReadableRevisions): boolean {
@@ -206,9 +190,9 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
     chunk: (limit, bytesMax) => {
       const scan = chunkScan(interval, limit, bytesMax);
       if (!values) return trimChunk(scanner.latestKeys(scan).map(encodeKeyOnly), limit, bytesMax);
-      if (interval.kind !== "one") return storedChunk(latest(scan), limit, bytesMax, plainPair);
+      if (interval.kind !== "one") return trimChunk(latest(scan).map(storedForm), limit, bytesMax);
       const found = scanner.latestOne(interval.key);
-      return { pairs: found === undefined ? [] : [plainPair(found.kv)], more: false };
+      return { pairs: found === undefined ? [] : [found.kv], more: false };
     },
     count: () => scanner.countLatest(interval),
   };
@@ -229,7 +213,8 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest,
     },
     chunk: (limit, bytesMax) => {
       const found = scanner.past(chunkScan(interval, limit, bytesMax), bound);
-      return storedChunk(found, limit, bytesMax, values ? plainPair : (kv) => encodeKeyOnly(decodeStored(kv)));
+      const { pairs, more } = trimChunk(found.map(storedForm), limit, bytesMax);
+      return { pairs: values ? pairs : pairs.map(decodeStored).map(encodeKeyOnly), more };
     },
     count: () => scanner.countPast(interval, bound),
   };
@@ -340,6 +325,10 @@ function applyFilter(kvs: readonly KeyValue[], { modMin, modMax, createMin, crea
 
 function effectiveLimit({ limit }: RangeRequest): number {
   return limit <= 0n || limit > BigInt(limitMax) ? limitMax : Number(limit);
+}
+
+function storedForm({ kv }: StoredRevision): Uint8Array {
+  return kv;
 }
 
 function decode({ kv }: StoredRevision): KeyValue {

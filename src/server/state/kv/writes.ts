@@ -116,7 +116,7 @@ export class RevisionWriter {
     const kv = encodePair(pair);
     const checksum = this.#store.writer.addChange({ id, previous, deleted, kv }, fields);
     // A value from the log has the same form on all members. The form of a stored value depends on their defragmentations.
-    this.#hash.change(id, deleted, isReused ? pairChecksum(plainPair(Buffer.from(kv))) : checksum);
+    this.#hash.change(id, deleted, isReused ? pairChecksum(plainPair(kv)) : checksum);
     countChange(this.#counts, kind, fields);
     this.#changes?.push(new StoredChange(kind, fields, id, this.#previous));
     if (this.retainedBytes > this.#retainedBytesMax) this.#changes = undefined;
