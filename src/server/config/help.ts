@@ -81,7 +81,7 @@ export const chapters: readonly Chapter[] = [
       ["member/raft.db", "The Raft log and the member's identity. With --wal-dir, this is a symbolic link."],
       [
         "member/state-N.db",
-        "SQLite database of keys, leases, users and members. sqlite3 can read it; see the cluster reference.",
+        "SQLite database of keys, leases, users and members. sqlite3 can read it; see the storage reference.",
       ],
       [
         "member/origin.json",

@@ -128,6 +128,7 @@ export function readMetricsFrom(
   metrics.debuggingMvccRangeTotal.readFrom(() => metrics.mvccRangeTotal.value);
   metrics.mvccDbTotalSizeBytes.readFrom(() => state.size().allocatedBytes);
   metrics.mvccDbTotalSizeInUseBytes.readFrom(() => state.size().inUseBytes);
+  metrics.compressionSavedBytes.readFrom(() => state.savedBytes());
   metrics.stateWalSizeBytes.readFrom(() => replica.stateWalBytes());
   metrics.debuggingMvccCurrentRevision.readFrom(() => state.revision());
   metrics.debuggingMvccCompactRevision.readFrom(() => state.compactRevision());

@@ -1,10 +1,12 @@
 /** Defragments a stopped member's state file. */
+
 import { setTimeout as pause } from "node:timers/promises";
 import { openLogStore } from "../raft-log/log-store.js";
 import type { LogStore } from "../raft-log/types.js";
 import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
 import { defragState, openState, stateBootstrapFromLog } from "../state/file/open-state.js";
+import { downgradeMemberFiles } from "./downgrade.js";
 import { memberDirectory } from "./snapshot-files.js";
 
 const retryMs = 100;
@@ -19,12 +21,14 @@ const retryMs = 100;
 export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
   const dir = memberDirectory(dataDir);
   const log = await openWhenUnlocked(() => openLogStore({ dir }), waitMs);
+  let clusterVersion: string | undefined;
   try {
     const { stateFile, identity } = log.initial;
     removeStrayStateFiles(dir, stateFile);
     const bootstrap = stateBootstrapFromLog(log.initial);
     const state = openState({ dir, file: stateFile, clusterId: identity.clusterId, bootstrap });
     try {
+      clusterVersion = state.reader.clusterVersion();
       defragState(state, log, dir);
     } finally {
       state.close();
@@ -32,6 +36,8 @@ export async function defragDirectory(dataDir: string, { waitMs }: { readonly wa
   } finally {
     log.close();
   }
+  // Opening the files has upgraded them, but the member may run the older release.
+  if (clusterVersion !== undefined) downgradeMemberFiles(clusterVersion, dir);
 }
 
 async function openWhenUnlocked(open: () => LogStore, waitMs: number): Promise<LogStore> {

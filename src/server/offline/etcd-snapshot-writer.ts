@@ -22,6 +22,8 @@ export interface Conversion {
 
 export interface ConvertedSnapshot {
   readonly revision: number;
+  /** The size of the output, which is about the size that the store will have in etcd. */
+  readonly sizeBytes: number;
   /** Whether the snapshot has the CAs, join tokens and certificate list of a managed cluster, which etcd cannot hold. */
   readonly hasTrust: boolean;
 }
@@ -40,7 +42,11 @@ export async function convertToEtcd({ from, to, hashCheck }: Conversion): Promis
   return writeAtomically(to, ".part", async ({ tempPath }) =>
     withCheckedState(from, (reader) => {
       withDescriptor(String(tempPath), "r+", (descriptor) => writeSnapshot(toBuckets(reader), descriptor));
-      return { revision: reader.revision(), hasTrust: reader.trustDocument() !== undefined };
+      return {
+        revision: reader.revision(),
+        sizeBytes: statSync(String(tempPath)).size,
+        hasTrust: reader.trustDocument() !== undefined,
+      };
     }),
   );
 }

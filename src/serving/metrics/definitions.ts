@@ -202,6 +202,10 @@ const definitions = {
     "etcd_mvcc_db_total_size_in_use_in_bytes",
     "Size of the state database excluding free pages, in bytes.",
   ),
+  compressionSavedBytes: gauge(
+    "litecd_compression_saved_bytes",
+    "Bytes that the compression of values saves in the state database. Falls to 0 during a downgrade.",
+  ),
   excessConnections: counter(
     "litecd_excess_connections_total",
     "Total number of connections that were refused or limited to a short HTTP/1 session because file descriptors were low.",

@@ -208,7 +208,9 @@ describe("snapshot convert", () => {
     expect(await convert("--to=etcd", saved, converted)).toEqual({
       exitCode: 0,
       stdout: `Converted the snapshot at revision 1 to ${converted}\n`,
-      stderr: "etcd cannot hold the times and authors of revisions, so they were left out.\n",
+      stderr: expect.stringMatching(
+        /^etcd cannot hold the times and authors of revisions, so they were left out\.\netcd stores values uncompressed, so its --quota-backend-bytes must be well above \d+ kB\.\n$/,
+      ),
     });
     expect(statSync(converted).mode & 0o777).toBe(0o600);
     const damaged = join(member.directory, "damaged.db");

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { utf8Path } from "../../../base/files/file-names.js";
+import { humanSize } from "../../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import type { FlagTable } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
@@ -34,12 +35,14 @@ export default class SnapshotConvert extends UtlCommand<typeof SnapshotConvert> 
     const printer = await this.printer("summary");
     await checkComplete(from, flags);
     const hashCheck = flags["skip-hash-check"] ? "skip" : "check";
-    const { revision, hasTrust } = await withOfflineTools((tools) =>
+    const { revision, sizeBytes, hasTrust } = await withOfflineTools((tools) =>
       tools.convertToEtcd({ from: utf8Path(from), to: utf8Path(to), hashCheck }),
     );
     const message = `Converted the snapshot at revision ${revision} to ${to}`;
     await printer.write({ kind: "summary", message, counts: { revision: BigInt(revision) } });
     const trust = hasTrust ? ", or the cluster's CAs, join tokens and list of revoked certificates" : "";
     await writeError(`etcd cannot hold the times and authors of revisions${trust}, so they were left out.`);
+    const size = humanSize(BigInt(sizeBytes));
+    await writeError(`etcd stores values uncompressed, so its --quota-backend-bytes must be well above ${size}.`);
   }
 }

@@ -6,7 +6,7 @@ import { fenceId, giveUpAdvice, isMoved, movedId } from "../../../admin/transfer
 import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
 import { unlessAborted } from "../../../base/async/abort.js";
 import { abortOnInterrupt, reraiseSignal, terminationSignals } from "../../../base/signals.js";
-import { formatCount } from "../../../base/text/format-numbers.js";
+import { formatCount, humanSize } from "../../../base/text/format-numbers.js";
 import { isEtcdError } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
 import { writeError } from "../../terminal/streams.js";
@@ -33,6 +33,7 @@ const slowRoundsMax = 3;
 const stallMsMax = 30_000;
 const pauseReportMs = 6_000;
 const guardWaitMsMax = 10_000;
+const reportedGrowthBytesMin = 1_000_000n;
 
 interface Result {
   readonly revision: bigint;
@@ -123,6 +124,7 @@ export class CutOver {
     const [here, there] = await Promise.all([source.header(), destination.header()]);
     const lag = formatCount(Math.max(0, Number((here?.revision ?? 0n) - (there?.revision ?? 0n))), "revision");
     const lines = [
+      ...(await this.describeGrowth()),
       `The destination is a copy of the source, and is ${lag} behind. The cutover will:`,
       ...(auth === undefined
         ? ["leave the destination's users, roles and passwords as they are"]
@@ -133,6 +135,19 @@ export class CutOver {
       `- copy the last revisions and leases to ${destination.session.endpoints.join(",")}, and compare the clusters`,
     ];
     for (const line of lines) await writeError(line);
+  }
+
+  /** litecd compresses values, so the data that fitted its quota may nearly fill that of etcd. */
+  private async describeGrowth(): Promise<readonly string[]> {
+    const { source, destination } = this.move;
+    const status = (one: typeof source) => one.raw.maintenance.status({}, one.call());
+    const [{ dbSizeInUse: here }, { dbSizeInUse: there, dbSizeQuota }] = await Promise.all([
+      status(source),
+      status(destination),
+    ]);
+    if (there < here + here / 4n + reportedGrowthBytesMin) return [];
+    const quota = dbSizeQuota > 0n ? `Its quota is ${humanSize(dbSizeQuota)}` : "Check its --quota-backend-bytes";
+    return [`The data takes ${humanSize(there)} at the destination, and ${humanSize(here)} at the source. ${quota}.`];
   }
 
   private async withMirror(auth: AuthPlan | undefined, kind: SourceFence): Promise<Result> {
