@@ -1,10 +1,12 @@
 /**
  * Test fixture: the API services on a real state machine in a temporary directory. Commands are applied immediately, without a Raft log.
  */
+
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WireError, type WireStatus } from "../../../proto/status.js";
+import { storageVersionFor } from "../../../src/base/versions.js";
 import { type Clock, systemClock } from "../../../src/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
 import { PasswordThreads } from "../../../src/server/api/auth/passwords.js";
@@ -124,6 +126,8 @@ export class DirectReplica implements Replica {
   #lastLease = 1000n;
   readonly snapshots: MemoryStream[] = [];
   readonly space: SpaceController;
+  readonly downgradeObstacles = async (): Promise<readonly string[]> => [];
+  readonly storageVersion = (): string => storageVersionFor(this.state.clusterVersion());
 
   constructor(state: State, dir: string, quotaBackendBytes = 0) {
     this.#state = state;

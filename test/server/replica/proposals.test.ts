@@ -27,6 +27,7 @@ function createFixture(heldBytesMax = 1000) {
     const sequence = proposals.nextSequence();
     const submission = {
       data: new Uint8Array(100),
+      bytes: more.data?.length ?? 100,
       startedMs: 0,
       options: {},
       where: "anywhere",

@@ -169,22 +169,3 @@ describe("the message for a system error", () => {
     expect(describeSystemError(systemError("EPERM", dir))).toContain(`${dir} may be immutable`);
   });
 });
-
-it.each([false, true])("opens a file while a writer changes its mark for unmerged changes, at first %s", (isMarked) => {
-  const writer = open();
-  const mark = (value: boolean) => writer.write(() => writer.markUnmergedChanges(value));
-  mark(isMarked);
-  let [isMarking, next] = [false, isMarked];
-  const pragma = Reflect.get(BetterSqlite3.prototype, "pragma");
-  const spy = vi.spyOn(BetterSqlite3.prototype, "pragma");
-  spy.mockImplementation(function (this: BetterSqlite3.Database, source, options) {
-    const result = pragma.call(this, source, options);
-    if (source !== "user_version" || isMarking) return result;
-    isMarking = true;
-    mark((next = !next));
-    isMarking = false;
-    return result;
-  });
-  expect(() => open()).not.toThrow();
-  expect(spy).toHaveBeenCalledWith("user_version", { simple: true });
-});

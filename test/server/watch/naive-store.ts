@@ -59,7 +59,7 @@ export class NaiveStore {
     this.history.push(...entries);
     this.index += 1;
     const all = entries.map((entry) => this.change(entry));
-    const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+    const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, savedBytes: 0, deleteBytes: 0 };
     for (const { kind, kv } of all) countChange(counts, kind, kv);
     const changes = all.length > 0 ? { revision, counts, changes: all } : undefined;
     const result = { kind: "ok", revision: this.currentRevision, response: { kind: "none" } } as const;
@@ -113,7 +113,7 @@ export class NaiveStore {
       this.changesRead += 1;
       return revision - 1 < this.compacted ? undefined : replaced;
     };
-    return { kind, kv, previous };
+    return { kind, kv, stored: kv, sizeBytes: kv.key.length + kv.value.length, previous };
   }
 
   private write(write: Write, revision: number): History[] {

@@ -180,6 +180,7 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
         if (member.disk.logCommits > logCommits) raft.written(member.id, batch);
       }
     },
+    recordCommit: (index) => store.recordCommit(index),
     switchStateFile: (file) => store.switchStateFile(file),
     read: (range) => store.read(range),
     check: (rowsMax) => store.check(rowsMax),
@@ -221,6 +222,7 @@ function instrumentState(member: SimMember, state: State): State {
       checks.keysMatch("after a merge step");
       return keysLeft;
     },
+    inflateStep: (bytesMax) => state.inflateStep(bytesMax),
     walFrames: () => state.walFrames(),
     makeDurable: () => {
       const index = state.makeDurable();

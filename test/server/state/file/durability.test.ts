@@ -180,6 +180,7 @@ describe("defragmentation", () => {
       initial: log.initial,
       releaseEntries: () => log.releaseEntries(),
       append: (batch) => log.append(batch),
+      recordCommit: (index) => log.recordCommit(index),
       close: () => log.close(),
       read: (wanted) => log.read(wanted),
       check: (rowsMax) => log.check(rowsMax),
