@@ -146,13 +146,17 @@ const addCompression: SchemaStep = {
   },
 };
 
-/** A damaged key would be inserted at the wrong position, where no lookup notices it. */
+/** A damaged key would be inserted at the wrong position, where no lookup notices it. A torn file can have a key in both tables. */
 function assertStagedKeysIntact(database: MigrationConnection): void {
+  const fail = (problem: string): never => {
+    throw new StorageFailure("corrupt", `${database.name}: ${problem}; replace this member`);
+  };
+  if (database.prepare("SELECT 1 FROM young CROSS JOIN cur USING (key)").get() !== undefined)
+    fail("a key is stored twice");
   const select = "SELECT key, id, crt AS createRevision, ver AS version, lease, dead, crc FROM young";
   type Row = Omit<KeyRow, "dead"> & { readonly key: Buffer; readonly dead: bigint; readonly crc: bigint };
   for (const row of database.prepare<[], Row>(select).safeIntegers().iterate()) {
-    if (Number(row.crc) !== keyChecksum(row.key, { ...row, dead: row.dead !== 0n }))
-      throw new StorageFailure("corrupt", `${database.name}: a key has a wrong checksum; replace this member`);
+    if (Number(row.crc) !== keyChecksum(row.key, { ...row, dead: row.dead !== 0n })) fail("a key has a wrong checksum");
   }
 }
 
