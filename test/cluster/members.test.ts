@@ -2,11 +2,13 @@
  * Membership changes on a running cluster, made with the real etcdctl: members are added as learners, promoted, made leader, given new URLs
  * and removed while the cluster serves requests. The tests share one cluster and depend on their order.
  */
+
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { status } from "../../proto/status.js";
 import { scrape } from "../server/metrics/scrape.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
+import { incompressible } from "../support/incompressible.js";
 import type { Member } from "../support/member.js";
 import { etcdctl, retryEtcdctl } from "./etcdctl.js";
 import { asRpcError, errorDetails, leaderAmong, withClient } from "./member-requests.js";
@@ -221,7 +223,7 @@ onLitecdCluster("A cluster whose membership changes", ({ program, flags }) => {
   });
 
   it("raises the NOSPACE alarm on every member when one exceeds its quota, and recovers once space is freed", async () => {
-    const value = Buffer.alloc(300_000, 1);
+    const value = incompressible(300_000);
     const full = await vi.waitFor(
       async () => {
         const output = await withClient(cluster.member(2), (t) =>

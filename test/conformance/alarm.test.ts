@@ -3,6 +3,7 @@
 import { expect } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
+import { incompressible } from "../support/incompressible.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 import { bytes, compare, deleteOp, getHeader, putOp, rangeOp, txnOp } from "./message-builders.js";
@@ -24,10 +25,11 @@ function disarm(t: Context, alarm: AlarmType, memberID = 7n) {
 }
 
 async function fillsQuota(t: Context, quotaBytes: number): Promise<void> {
-  await t.put("first", "x".repeat(1000));
+  await t.put("first", incompressible(1000));
   const puts = t.differs({ etcd35: 10_000, ours: 100, why: "etcd updates its size only on commit, every 100 ms" });
   const more = async (): Promise<void> => {
-    for (let count = 0; count < puts; count += 1) await t.put(`more/${count}`, "x".repeat(quotaBytes / 40));
+    for (let count = 0; count < puts; count += 1)
+      await t.put(`more/${count}`, incompressible(Math.floor(quotaBytes / 40)));
   };
   await t.rejects(more(), status.NoSpace);
   const { header } = await t.client.status();
@@ -227,7 +229,7 @@ conformance("Alarm NOSPACE", (test) => {
   test(
     "exceeding the quota raises the alarm for this member; delete, compact, defragment and disarm restore writes",
     async (t) => {
-      const value = "x".repeat(500_000);
+      const value = incompressible(500_000);
       let rejected = false;
       for (let index = 0; index < 40 && !rejected; index += 1) {
         rejected = await t.put(`k${index}`, value).then(

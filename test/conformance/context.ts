@@ -98,7 +98,7 @@ export class Context {
     return { key: bytes(this.prefix), rangeEnd: prefixEnd(this.prefix) };
   }
 
-  put(name: string, value = "", extra: DeepPartial<PutRequest> = {}): Promise<PutResponse> {
+  put(name: string, value: string | Uint8Array = "", extra: DeepPartial<PutRequest> = {}): Promise<PutResponse> {
     return this.client.put({ key: this.key(name), value: bytes(value), ...extra });
   }
 

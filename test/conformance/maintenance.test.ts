@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { expect } from "vitest";
 import { DowngradeRequest_DowngradeAction as Action, type SnapshotResponse } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
+import { incompressible } from "../support/incompressible.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 import { getHeader } from "./message-builders.js";
@@ -42,7 +43,7 @@ conformance("Status", (test) => {
   });
 
   test("the size in use is positive and at most the allocated size", async (t) => {
-    await t.put("a", "x".repeat(100_000));
+    await t.put("a", incompressible(100_000));
     const { dbSize, dbSizeInUse } = await t.client.status();
     expect(dbSizeInUse).toBeGreaterThan(0n);
     expect(dbSize).toBeGreaterThanOrEqual(dbSizeInUse);
@@ -50,7 +51,7 @@ conformance("Status", (test) => {
 
   test("the allocated size grows with the data", async (t) => {
     const before = (await t.client.status()).dbSize;
-    for (let index = 0; index < 8; index += 1) await t.put(`k${index}`, "x".repeat(1_000_000));
+    for (let index = 0; index < 8; index += 1) await t.put(`k${index}`, incompressible(1_000_000));
     await t.eventually(async () => {
       expect((await t.client.status()).dbSize - before).toBeGreaterThan(4_000_000n);
     });
@@ -94,7 +95,7 @@ conformance("Defragment", (test) => {
   test(
     "reclaims space after a compaction",
     async (t) => {
-      for (let index = 0; index < 8; index += 1) await t.put("a", "x".repeat(1_000_000));
+      for (let index = 0; index < 8; index += 1) await t.put("a", incompressible(1_000_000));
       await t.client.compact({ revision: await t.revision(), physical: true });
       const before = (await t.client.status()).dbSize;
       await t.client.defragment();
@@ -128,7 +129,7 @@ async function takeSnapshot(t: Context): Promise<SnapshotResponse[]> {
 
 conformance("Snapshot", (test) => {
   test("the last message is the SHA-256 of all blobs before it", async (t) => {
-    await t.put("a", "x".repeat(200_000));
+    await t.put("a", incompressible(200_000));
     const messages = await takeSnapshot(t);
     const sum = createHash("sha256");
     for (const { blob } of messages.slice(0, -1)) sum.update(blob);
@@ -167,7 +168,7 @@ conformance("Snapshot", (test) => {
   });
 
   test("writes continue while a snapshot is streamed", async (t) => {
-    await t.put("a", "x".repeat(1_000_000));
+    await t.put("a", incompressible(1_000_000));
     const stream = t.client.snapshot();
     await stream.next();
     await t.put("b");
@@ -176,7 +177,7 @@ conformance("Snapshot", (test) => {
   });
 
   test("canceling the stream does not affect later writes or snapshots", async (t) => {
-    await t.put("a", "x".repeat(1_000_000));
+    await t.put("a", incompressible(1_000_000));
     const stream = t.client.snapshot();
     await stream.next();
     stream.cancel();

@@ -18,7 +18,7 @@ import {
   type TxnResponse,
 } from "../../proto/gen/etcd/rpc.js";
 
-export function bytes(value: string): Buffer {
+export function bytes(value: string | Uint8Array): Buffer {
   return Buffer.from(value);
 }
 
@@ -44,7 +44,7 @@ export function rangeOp(key: Uint8Array, extra: DeepPartial<RangeRequest> = {}):
   return { request: { $case: "requestRange", value: { key, ...extra } } };
 }
 
-export function putOp(key: Uint8Array, value = "", extra: DeepPartial<PutRequest> = {}): Op {
+export function putOp(key: Uint8Array, value: string | Uint8Array = "", extra: DeepPartial<PutRequest> = {}): Op {
   return { request: { $case: "requestPut", value: { key, value: bytes(value), ...extra } } };
 }
 

@@ -1,8 +1,10 @@
 /** Tests the etcdutl commands: their output for valid files and their errors for invalid ones. Needs `dist`. */
+
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { incompressible } from "../../support/incompressible.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run, runJson } from "./filled-member.js";
@@ -270,7 +272,7 @@ describe("a data directory", () => {
     );
     const { exitCode, stderr } = await litectl(["utl", "hashkv", dataDir]);
     expect([exitCode, stderr]).toEqual([1, expect.stringContaining("in use by another litecd process")]);
-    await run("put", "big", "x".repeat(1_000_000), "--endpoints", endpoint);
+    await run("put", "big", incompressible(1_000_000).toString("base64"), "--endpoints", endpoint);
     await run("del", "big", "--endpoints", endpoint);
     // Without --physical, the member could stop before it has deleted the large row.
     await run("compaction", "9", "--physical", "--endpoints", endpoint);

@@ -1,7 +1,16 @@
 /** Cluster administration: members, alarms, hashes, downgrades, and methods that an old server does not support. */
+
 import { describe, expect, it } from "vitest";
-import { createClient, type EtcdClient, op, type Transport, UnsupportedError } from "../../../src/client/index.js";
+import {
+  bytes,
+  createClient,
+  type EtcdClient,
+  op,
+  type Transport,
+  UnsupportedError,
+} from "../../../src/client/index.js";
 import { TransportError } from "../../../src/client/transport/transport.js";
+import { incompressible } from "../../support/incompressible.js";
 import { hourMs } from "../../support/timing.js";
 import { onTargets, withServer } from "../on-targets.js";
 
@@ -42,9 +51,9 @@ onTargets("admin", (target) => {
   it("reports and disarms the alarm of a member that has no space left", async () => {
     await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
     await using localClient = createClient({ endpoints: full.endpoint });
-    const value = "x".repeat(1024 * 1024);
+    const value = incompressible(1024 * 1024);
     const fill = async (): Promise<void> => {
-      for (let index = 0; index < 20; index++) await localClient.put(`fill/${index}`, value);
+      for (let index = 0; index < 20; index++) await localClient.as(bytes).put(`fill/${index}`, value);
     };
     await expect(fill()).rejects.toMatchObject({ code: "NoSpace", outcome: "unknown", retryable: false });
     const { header } = await localClient.maintenance.status();
@@ -59,11 +68,13 @@ onTargets("admin", (target) => {
     const overfill = async (): Promise<{ readonly stored: number; readonly written: number }> => {
       await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
       await using localClient = createClient({ endpoints: full.endpoint, timeoutMs: hourMs });
-      const value = "x".repeat(200_000);
+      const value = incompressible(200_000);
       // Sent concurrently, so etcd accepts them before the quota is exceeded and applies some of them afterwards.
       const writes = Array.from({ length: 150 }, (_, index) => {
         const key = `fill/${index}`;
-        return index % 2 === 0 ? localClient.put(key, value) : localClient.txn({ then: [op.put(key, value)] });
+        return index % 2 === 0
+          ? localClient.as(bytes).put(key, value)
+          : localClient.txn({ then: [op.put(key, value)] });
       });
       const grants = Array.from({ length: 5 }, () => localClient.leases.grant(60, { keepAlive: false }));
       const results = await Promise.allSettled<unknown>([...writes, ...grants]);

@@ -1,11 +1,13 @@
 /** Snapshot downloads: a snapshot is saved completely or not at all. */
+
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, beforeEach, expect, it } from "vitest";
-import { createClient, type EtcdClient, type SnapshotProgress } from "../../../src/client/index.js";
+import { bytes, createClient, type EtcdClient, type SnapshotProgress } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import { incompressible } from "../../support/incompressible.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withServer } from "../on-targets.js";
 
@@ -21,8 +23,8 @@ onTargets("snapshot", (target) => {
   let folder: string;
   withServer(target, (started) => ({ server, client } = started));
   beforeAll(async () => {
-    const value = "v".repeat(64 * 1024);
-    for (let index = 0; index < 40; index++) await client.put(`snapshot/${index}`, value + index);
+    for (let index = 0; index < 40; index++)
+      await client.as(bytes).put(`snapshot/${index}`, incompressible(64 * 1024, index));
   });
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), "litecd-snapshot-"));

@@ -1,4 +1,5 @@
 /** A file:// store for tests of continuous backup, and shorthands for the backup status. */
+
 import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +12,7 @@ import { listTimelines, readTimeline, type Timeline } from "../../../src/backup/
 import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { openStore } from "../../../src/backup/store/open.js";
 import { findBackupFaults } from "../../../src/backup/verdict.js";
-import { createClient } from "../../../src/client/index.js";
+import { bytes, createClient } from "../../../src/client/index.js";
 import { openRestoredState } from "../../../src/server/offline/index.js";
 import { settled } from "../../support/clients/leader.js";
 import type { Cluster } from "../../support/cluster.js";
@@ -99,10 +100,11 @@ export function caughtUp(member: Member): Promise<BackupState> {
 }
 
 /** Writes `count` keys, and returns the last revision. */
-export async function write(member: Member, count = 1, value = "value"): Promise<number> {
+export async function write(member: Member, count = 1, value: string | Uint8Array = "value"): Promise<number> {
   await using client = createClient({ endpoints: member.endpoint });
   let revision = 0n;
-  for (let at = 0; at < count; at++) ({ revision } = (await client.put(`key-${at}`, value)).header);
+  for (let at = 0; at < count; at++)
+    ({ revision } = (await client.as(bytes).put(`key-${at}`, Buffer.from(value))).header);
   return Number(revision);
 }
 

@@ -1,4 +1,5 @@
 /** How members write a continuous backup: chains across restarts, leader changes and outages; repairs; timelines; retention. */
+
 import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -13,6 +14,7 @@ import { hasS3Server } from "../../support/backup/s3-server.js";
 import { settled } from "../../support/clients/leader.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePorts } from "../../support/free-ports.js";
+import { incompressible } from "../../support/incompressible.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
 import { leaderAmong } from "../member-requests.js";
 import {
@@ -88,7 +90,7 @@ describe("a chain", () => {
     using folder = new BackupFolder();
     await using member = await startMember(folder, ["--backup-interval=10m", "--backup-log-bytes=1048576"]);
     await write(member).then(() => backupState(member, true));
-    const revision = await write(member, 1, "x".repeat(300_000));
+    const revision = await write(member, 1, incompressible(300_000));
     expect((await caughtUp(member)).safeRevision).toBe(BigInt(revision));
   });
 
@@ -125,7 +127,7 @@ describe("a chain", () => {
     const before = await write(member, 3);
     await caughtUp(member);
     folder.unmount();
-    const after = await write(member, 100, "x".repeat(30_000));
+    const after = await write(member, 100, incompressible(30_000));
     await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
     await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
     expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
@@ -167,7 +169,7 @@ describe("a chain", () => {
 
     // Only a segment that was cut for its size has no revision in its name.
     proxy.inject(s3Error(403, "AccessDenied"), /^PUT .*\/log\/.*_rev[1-9]/, Number.POSITIVE_INFINITY);
-    await write(member, 10, "x".repeat(1_000_000));
+    await write(member, 10, incompressible(1_000_000));
     const lowerBound = { safeRevision, safeRevisionOrLater: true };
     await vi.waitFor(async () => expect(await backupState(member)).toMatchObject(lowerBound), polling);
 

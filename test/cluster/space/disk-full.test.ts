@@ -1,4 +1,5 @@
 /** Members with a full or nearly full disk: which operations still work, what clients see, and how the members recover. */
+
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,11 +13,12 @@ import {
   findFullDisks,
   parseFailedLine,
 } from "../../../src/cli/advice/failure-diagnostics.js";
-import { createClient } from "../../../src/client/index.js";
+import { bytes, createClient } from "../../../src/client/index.js";
 import { config } from "../../cli/oclif-config.js";
 import { type RawClient, rawClient } from "../../support/clients/raw-client.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
+import { incompressible } from "../../support/incompressible.js";
 import { litecd, litectl, type Member } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
@@ -181,7 +183,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
   it("a single member does not use up the free space when it stops, and restarts without a ballast", async () => {
     const { small, ballast } = await start(1);
     rmSync(ballast);
-    for (let n = 0; n < 10; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
+    for (let n = 0; n < 10; n += 1) await connectTo(small).put({ key, value: incompressible(mebibyte, n) });
     fillAtOnce(small, 4 * mebibyte);
     await small.end("SIGTERM");
     expect(disk?.freeBytes).toBeGreaterThan(3 * mebibyte);
@@ -214,7 +216,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     disk?.fill(12 * mebibyte);
     await expect.poll(() => freeBytesMeasured(small), soon).toBeLessThan(13 * mebibyte);
     const client = connectTo(small);
-    const put = (n: number) => client.put({ key, value: Buffer.alloc(mebibyte, n) }).catch(({ details }) => details);
+    const put = (n: number) => client.put({ key, value: incompressible(mebibyte, n) }).catch(({ details }) => details);
     const refusals = new Set<unknown>();
     while (!refusals.has(noSpace.details)) {
       for (const result of await Promise.all(Array.from({ length: 16 }, (_, n) => put(n)))) {
@@ -227,7 +229,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
 
   it("a single member empties the WAL of its Raft log when free space gets low", async () => {
     const { small } = await start(1);
-    for (let n = 0; n < 12; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
+    for (let n = 0; n < 12; n += 1) await connectTo(small).put({ key, value: incompressible(mebibyte, n) });
     const walBytes = () => statSync(join(small.dataDir, "member", "raft.db-wal")).size;
     expect(walBytes()).toBeGreaterThan(12 * mebibyte);
     fillAtOnce(small, 24 * mebibyte);
@@ -238,7 +240,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const { small, ballast } = await start(1);
     rmSync(ballast);
     const client = connectTo(small);
-    const put = (n: number) => client.put({ key: Buffer.from(`k${n}`), value: Buffer.alloc(mebibyte / 16, n) });
+    const put = (n: number) => client.put({ key: Buffer.from(`k${n}`), value: incompressible(mebibyte / 16, n) });
     // 14 MiB stay in the WAL. SQLite would copy them to raft.db once the WAL has 16 MiB.
     for (let n = 0; n < 224; n += 1) await put(n);
     fillAtOnce(small, 12 * mebibyte);
@@ -258,7 +260,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     rmSync(ballast);
     await pause(small);
     const other = connectTo(cluster?.member(1) ?? small);
-    for (let n = 0; n < 30; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
+    for (let n = 0; n < 30; n += 1) await other.put({ key, value: incompressible(mebibyte, n) });
     disk?.release(12 * mebibyte);
     const lowAgain = /has enough space again.*the disk is nearly full|free up space on this disk/s;
     await expect.poll(() => small.log, soon).toMatch(lowAgain);
@@ -274,7 +276,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     await pause(small);
     const others = (cluster?.members ?? []).filter((member) => member !== small);
     await using sdk = createClient({ endpoints: others.map(({ endpoint }) => endpoint) });
-    for (let n = 0; n < 30; n += 1) await sdk.put(`big/${n}`, "v".repeat(mebibyte));
+    for (let n = 0; n < 30; n += 1) await sdk.as(bytes).put(`big/${n}`, incompressible(mebibyte, n));
     for (let n = 0; n < 100; n += 1) await sdk.put("small", `${n}`);
     disk?.release(20 * mebibyte);
     await expect.poll(async () => (await shortageAt(small))?.neededBytes, soon).toBeGreaterThan(30 * mebibyte);
@@ -343,7 +345,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     await small.start();
     expect(await shortageAt(small)).toBeDefined();
     // Far more than the disk has left.
-    for (let n = 0; n < 12; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
+    for (let n = 0; n < 12; n += 1) await other.put({ key, value: incompressible(mebibyte, n) });
     await other.put({ key, value: Buffer.from("after") });
     expect(await noSpaceAlarms(other)).toEqual([]);
 

@@ -1,21 +1,23 @@
 /** Snapshots, defragmentation and checkpoints of a store that is larger than the free space on its disk. */
+
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../../proto/status.js";
-import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { bytes, createClient, type EtcdClient } from "../../../src/client/index.js";
 import { verifySnapshot } from "../../../src/server/offline/index.js";
 import { StateStore } from "../../../src/server/state/file/state-file-connection.js";
 import { Cluster } from "../../support/cluster.js";
 import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
+import { incompressible } from "../../support/incompressible.js";
 import { litecd, type Member } from "../../support/member.js";
 import { hourMs } from "../../support/timing.js";
 import { withClient } from "../member-requests.js";
 
 const mebibyte = 1024 * 1024;
 const storeMebibytes = 60;
-const large = "x".repeat(mebibyte);
+const large = incompressible(mebibyte);
 /** Catches only a hung snapshot transfer, like the test timeout. */
 const transferMsMax = 150_000;
 const cleanUps: (() => unknown)[] = [];
@@ -39,7 +41,7 @@ async function startWithLowSpace(): Promise<{ cluster: Cluster; member: Member; 
   await member.start();
   const client = createClient({ endpoints: member.endpoint, timeoutMs: hourMs });
   cleanUps.push(() => client.close());
-  for (let n = 0; n < storeMebibytes; n += 1) await client.put(`large/${n}`, large);
+  for (let n = 0; n < storeMebibytes; n += 1) await client.as(bytes).put(`large/${n}`, large);
   // A restart empties the write-ahead logs.
   await member.end("SIGTERM");
   await member.start();
@@ -55,7 +57,7 @@ function openWithPendingCheckpoint(diskMebibytes: number) {
   cleanUps.push(() => disk.remove());
   const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
   cleanUps.push(() => store.close());
-  store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+  store.write(() => store.tables.meta.putText("downgrade_target", "x".repeat(5 * mebibyte)));
   return { dir, disk, store };
 }
 
