@@ -47,8 +47,15 @@ export interface CallsOptions {
 /** gRPC's length prefix plus a response header with a revision. */
 const emptyResponseBytesMin = 6;
 
-export function puts({ keys, random }: CallsOptions, valueBytes: number): () => Call {
-  const value = Buffer.alloc(valueBytes, "v");
+/** A value, or the length of one that repeats a single letter. */
+export type Value = Buffer | number;
+
+function toBytes(value: Value): Buffer {
+  return typeof value === "number" ? Buffer.alloc(value, "v") : value;
+}
+
+export function puts({ keys, random }: CallsOptions, content: Value): () => Call {
+  const value = toBytes(content);
   const message = framed(PutRequest.encode(PutRequest.fromPartial({ key: Buffer.from(nthKey(0)), value })).finish());
   const key = new KeySlot(message, nthKey(0));
   const call = { path: "/etcdserverpb.KV/Put", message, responseBytesMin: emptyResponseBytesMin, writes: true };
@@ -129,10 +136,10 @@ export function mixed(
 }
 
 /** Transactions of `perTransaction` puts that write every key once. Consecutive puts use different prefixes. */
-export function fillCalls(keys: number, perTransaction: number, valueBytes: number): () => Call | undefined {
+export function fillCalls(keys: number, perTransaction: number, content: Value): () => Call | undefined {
   if (keys % perTransaction !== 0)
     throw new Error(`${keys} keys is not a multiple of the transaction size ${perTransaction}`);
-  const value = Buffer.alloc(valueBytes, "v");
+  const value = toBytes(content);
   const put = { request: { $case: "requestPut" as const, value: { key: Buffer.from(nthKey(0)), value } } };
   const success = Array.from({ length: perTransaction }, () => put);
   const message = framed(TxnRequest.encode(TxnRequest.fromPartial({ success })).finish());

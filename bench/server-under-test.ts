@@ -24,6 +24,8 @@ export interface Measured extends Summary {
 export interface FillOptions {
   readonly keys: number;
   readonly valueBytes: number;
+  /** Has `valueBytes` bytes. By default, the value repeats a single letter. */
+  readonly value?: Buffer;
 }
 
 /** A quota large enough for everything that a run writes. */
@@ -120,11 +122,11 @@ export class ServerUnderTest {
   }
 
   /** Writes all keys in transactions of up to 100, with 16 in flight. Resolves to the elapsed time in ms. */
-  async writeAll({ keys, valueBytes }: FillOptions): Promise<number> {
+  async writeAll({ keys, valueBytes, value }: FillOptions): Promise<number> {
     const perTransaction = valueBytes * 100 > transactionBytesMax ? 40 : 100;
     const tookMs = await sendAll({
       endpoint: this.leader.endpoint,
-      next: fillCalls(keys, perTransaction, valueBytes),
+      next: fillCalls(keys, perTransaction, value ?? valueBytes),
       inFlight: { connections: 4, streams: 4 },
     });
     const client = rawClient(this.leader.endpoint);

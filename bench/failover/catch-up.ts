@@ -1,8 +1,10 @@
 /** Follower catch-up: a follower is down during many writes, then catches up from a snapshot while the leader serves requests. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { getStatus, settled } from "../../test/support/clients/leader.js";
 import { rawClient } from "../../test/support/clients/raw-client.js";
 import { Cluster } from "../../test/support/cluster.js";
+import { incompressible } from "../../test/support/incompressible.js";
 import type { Member, Program } from "../../test/support/member.js";
 import { percentile } from "../report.js";
 import { acknowledged, Writers } from "./writers.js";
@@ -60,7 +62,7 @@ export async function catchUp({ program, mebibytes, progress }: CatchUp): Promis
 async function fill({ endpoint }: Member, mebibytes: number): Promise<void> {
   const client = rawClient(endpoint);
   const count = Math.ceil((mebibytes * 2 ** 20) / filling.valueBytes);
-  const value = Buffer.alloc(filling.valueBytes, "v");
+  const value = incompressible(filling.valueBytes);
   let next = 0;
   const write = async (): Promise<void> => {
     while (next < count) await client.put({ key: Buffer.from(`fill/${next++}`), value }, { timeoutMs: 30_000 });

@@ -1,7 +1,9 @@
 /** Peak memory of a store that has reached the quota of the Helm chart's default volume, compared with the chart's default memory limits. */
+
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type EtcdClient, isEtcdError } from "../../src/client/index.js";
+import { incompressible } from "../../test/support/incompressible.js";
 import { ManagedCluster, type ManagedMember } from "../../test/support/managed.js";
 import type { Program } from "../../test/support/member.js";
 import { memoryUsage } from "../processes.js";
@@ -64,7 +66,7 @@ function sample({ pid = 0 }: ManagedMember): number {
 
 /** Writes 900-byte values in transactions of 100 keys, 8 at a time. Returns the number of keys. */
 async function fill({ raw }: EtcdClient): Promise<number> {
-  const value = Buffer.alloc(900, "v");
+  const value = incompressible(900);
   let [next, written] = [0, 0];
   const write = async (): Promise<void> => {
     for (;;) {

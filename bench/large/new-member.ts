@@ -12,15 +12,15 @@ import { inFlight, type Progress, seconds, warmUpSecondsFor } from "../rounds.js
 import type { Contender } from "../runtimes.js";
 import { flags, ServerUnderTest } from "../server-under-test.js";
 import { withDiskSpaceGuard } from "./disk-space.js";
-import { longSeconds, steadyRate, valueBytes } from "./store.js";
+import { longSeconds, steadyRate, value, valueBytes } from "./store.js";
 
 export async function newMemberRows({ name, program }: Contender, keys: number, progress: Progress): Promise<Row[]> {
   await using cluster = await Cluster.start({ program, size: 3, flags });
   const server = await ServerUnderTest.fromCluster(name, cluster);
   return await withDiskSpaceGuard(cluster.members, async () => {
-    const writtenMs = await server.writeAll({ keys, valueBytes });
+    const writtenMs = await server.writeAll({ keys, valueBytes, value });
     progress(`three members, ${keys} keys: written in ${Math.round(writtenMs)} ms`);
-    const next = puts({ keys, random: randomNumbers(1) }, valueBytes);
+    const next = puts({ keys, random: randomNumbers(1) }, value);
     await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds: warmUpSecondsFor(inFlight.many, 0) });
     const { endpoint } = server.leader;
     const steady = await SteadyLoad.start({ endpoint, next, perSecond: steadyRate });

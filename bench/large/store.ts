@@ -1,9 +1,11 @@
 /** Benchmarks one member with many keys: resource use, and put latency during a snapshot, a compaction and a defragmentation. */
+
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { type RawClient, rawClient } from "../../test/support/clients/raw-client.js";
+import { incompressible } from "../../test/support/incompressible.js";
 import { puts, randomNumbers } from "../keyspace.js";
 import { SteadyLoad } from "../load.js";
 import { diskBytes } from "../processes.js";
@@ -18,6 +20,8 @@ const run = promisify(execFile);
 const reader = fileURLToPath(new URL("reader.js", import.meta.url));
 
 export const valueBytes = 900;
+/** Incompressible, so that the store has the same size on litecd and etcd. */
+export const value: Buffer = incompressible(valueBytes);
 /** Puts per second during latency measurements. */
 export const steadyRate = 500;
 /** Long enough to include periodic work such as checkpoints. */
@@ -72,13 +76,13 @@ async function measure(server: ServerUnderTest, keys: number, progress: Progress
     return part;
   };
   const { leader } = server;
-  const written = (await server.writeAll({ keys, valueBytes })) / 1000;
+  const written = (await server.writeAll({ keys, valueBytes, value })) / 1000;
   const writtenPeak = server.memory().peakMebibytes;
   await leader.end("SIGTERM");
   const disk = (await diskBytes(leader.dataDir)) / 1e9;
   const afterTerm = await server.restart();
   const stored = report({ written, writtenPeak, disk, afterTerm });
-  const next = puts({ keys, random: randomNumbers(1) }, valueBytes);
+  const next = puts({ keys, random: randomNumbers(1) }, value);
   const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
   const measured = await server.measure({ next, inFlight: inFlight.many, seconds: longSeconds, warmUpSeconds });
   const { residentMebibytes: resident, anonymousMebibytes: anonymous } = server.memory();

@@ -13,7 +13,7 @@ import { setting } from "../settings.js";
 import { requireDiskSpace } from "./disk-space.js";
 import { manyClientsRows } from "./many-clients.js";
 import { newMemberRows } from "./new-member.js";
-import { storeRows, valueBytes } from "./store.js";
+import { storeRows, value, valueBytes } from "./store.js";
 
 const smallKeys = 100_000;
 /** Space per key in a state file, including its history and its index entry. */
@@ -57,8 +57,8 @@ async function fastest(runtimes: readonly Contender[], progress: Progress): Prom
   let best = { runtime: first, callsPerSecond: 0 };
   for (const runtime of runtimes) {
     await using server = await ServerUnderTest.start(runtime);
-    await server.writeAll({ keys: smallKeys, valueBytes });
-    const next = puts({ keys: smallKeys, random: randomNumbers(1) }, valueBytes);
+    await server.writeAll({ keys: smallKeys, valueBytes, value });
+    const next = puts({ keys: smallKeys, random: randomNumbers(1) }, value);
     const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
     const { callsPerSecond } = await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds });
     progress(`${runtime.name}: ${Math.round(callsPerSecond)} puts/s`);
