@@ -20,7 +20,7 @@ import type { Compaction, HashResult } from "../../../src/server/state/types.js"
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
 import { inspectStateFile } from "../state/state-fixture.js";
-import { apply, close, command, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
+import { appendAndApply, close, command, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
@@ -49,7 +49,7 @@ type Options = MaintenanceOptions & DefragmentationOptions & SnapshotSourceOptio
 
 const neverAborted = { signal: new AbortController().signal };
 
-/** Creates a `Maintenance`; `more` overrides its options. These tests apply entries directly, so the core's log is empty. */
+/** Creates a `Maintenance`; `more` overrides its options. These tests bypass the core, so its log is empty. */
 function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maintenance {
   const appliedIndex = () => durable.state.reader.appliedIndex();
   const callbacks = new RunnerCallbacks();
@@ -99,7 +99,7 @@ async function overwrite(durable: Durable, first: number, count: number): Promis
     $case: "compact",
     value: { revision: BigInt(revision), physical: true },
   });
-  const applied = await apply(durable, [...same, compaction]);
+  const applied = await appendAndApply(durable, [...same, compaction]);
   const reported = applied.at(-1)?.compaction;
   expect(reported).toMatchObject({ revision });
   return reported ?? { revision, previous: -1 };
@@ -193,7 +193,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("serves HashKV at a compaction revision from the hash taken before that compaction, until the member stops", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable);
-    await apply(durable, puts(2, 20));
+    await appendAndApply(durable, puts(2, 20));
     const { reader } = durable.state;
     const before: HashResult[] = [];
     for (const [at, index] of [22, 1023, 2024].entries()) {
@@ -253,7 +253,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("takes a snapshot only after applying what a quorum has acknowledged", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable, {
-      linearizableRead: async () => void (await apply(durable, puts(2, 100))),
+      linearizableRead: async () => void (await appendAndApply(durable, puts(2, 100))),
     });
     const snapshot = await maintenance.openSnapshot(neverAborted);
     expect(snapshot).toMatchObject({ index: 101, term: 1 });
@@ -274,11 +274,11 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("finishes a snapshot whose state file a defragmentation has replaced", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable);
-    await apply(durable, puts(2, 100, 5000));
+    await appendAndApply(durable, puts(2, 100, 5000));
     const snapshot = await maintenance.openSnapshot(neverAborted);
-    await apply(durable, puts(102, 100, 5000));
+    await appendAndApply(durable, puts(102, 100, 5000));
     await maintenance.defragment();
-    await apply(durable, puts(202, 100, 5000));
+    await appendAndApply(durable, puts(202, 100, 5000));
     const bytes = new Uint8Array(snapshot.sizeBytes);
     expect(await snapshot.read(bytes)).toBe(bytes.length);
     const path = join(directory.dir, "saved.db");
@@ -301,7 +301,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
         entries: () => late,
       },
       pauseApplying: async () => {
-        if (durable.state.reader.appliedIndex() === 1) await apply(durable, late);
+        if (durable.state.reader.appliedIndex() === 1) await appendAndApply(durable, late);
         return () => undefined;
       },
       log: {
@@ -330,7 +330,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     expect(pauses).toEqual(["pause", "resume"]);
     expect(durable.state.reader.size().allocatedBytes).toBeLessThan(before / 2);
     expect(existsSync(join(directory.dir, "state-1.db"))).toBe(false);
-    expect(await apply(durable, puts(2003, 1))).toHaveLength(1);
+    expect(await appendAndApply(durable, puts(2003, 1))).toHaveLength(1);
     maintenance.close();
     await close(durable);
     open.length = 0;
@@ -340,7 +340,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("serializes two concurrent defragmentations", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable);
-    await apply(durable, puts(2, 10));
+    await appendAndApply(durable, puts(2, 10));
     await Promise.all([maintenance.defragment(), maintenance.defragment()]);
     expect(pauses).toEqual(["pause", "resume", "pause", "resume"]);
     expect(durable.state.file).toBe("state-3.db");
@@ -367,12 +367,12 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const maintenance = createMaintenance(durable, {
       files: { ...snapshotFilesIn(directory.dir, silentLogger), remove: never },
     });
-    await apply(durable, puts(2, 10));
+    await appendAndApply(durable, puts(2, 10));
     writeFileSync(join(directory.dir, "state-2.db"), "in the way");
     await expect(maintenance.defragment()).rejects.toMatchObject({ code: Code.UNAVAILABLE });
     expect(pauses).toEqual([]);
     expect(durable.state.file).toBe("state-1.db");
-    expect(await apply(durable, puts(12, 1))).toHaveLength(1);
+    expect(await appendAndApply(durable, puts(12, 1))).toHaveLength(1);
     rmSync(join(directory.dir, "state-2.db"));
     await maintenance.defragment();
     expect(durable.state.file).toBe("state-2.db");
@@ -460,7 +460,7 @@ it("leaves compacted changes readable for delayed watchers for 20 s, and then de
   const durable = await start("inline");
   const { reader } = durable.state;
   const keys = puts(reader.appliedIndex() + 1, 5);
-  await apply(durable, keys);
+  await appendAndApply(durable, keys);
   const readable: number[] = [];
   const read = () =>
     reader.changesSince(2, 9, Infinity, { position: 0, changesMax: 9, bytesMax: 999, readsUnswept: true });
@@ -472,7 +472,7 @@ it("leaves compacted changes readable for delayed watchers for 20 s, and then de
     needsHistory: (at) => reader.sweptRevision() < at,
     clock: { ...systemClock, after },
   });
-  await apply(durable, [
+  await appendAndApply(durable, [
     command(reader.appliedIndex() + 1, { $case: "compact", value: { revision: 6n, physical: false } }),
   ]);
   maintenance.compactionStarted({ revision: 6, previous: -1 });

@@ -6,7 +6,14 @@ import { systemClock } from "../../../src/runtime/clock.js";
 import { closeDurable, prepareDurable } from "../../../src/server/member/data-directory.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
 import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
-import { apply, close, newClusterBootstrap, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
+import {
+  appendAndApply,
+  close,
+  newClusterBootstrap,
+  newDirectory,
+  openDurable,
+  puts,
+} from "../workers/runner-fixture.js";
 
 /** Returns a new directory on a tmpfs, which uses memory only for its contents. */
 function directoryOn(diskMebibytes: number): string {
@@ -30,7 +37,7 @@ describe.skipIf(noSmallDisk !== undefined).each([
     onTestFinished(() => crashed.remove());
     // Nothing checkpoints an inline state without ticks, so the copied files are consistent.
     const before = await openDurable({ mode: "inline", dir: crashed.dir, onFatal });
-    await apply(before, puts(2, 100, 100_000));
+    await appendAndApply(before, puts(2, 100, 100_000));
     cpSync(crashed.dir, dir, { recursive: true });
     await close(before);
 

@@ -8,7 +8,7 @@ import { openCopy } from "../../../src/server/state/file/open-state.js";
 import { CopyPolicy, CopyThrottle } from "../../../src/server/workers/copy-throttle.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
-import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
+import { appendAndApply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 afterEach(() => void vi.restoreAllMocks());
 
@@ -121,7 +121,7 @@ async function prepareCopy(isThrottled: boolean) {
   const durable = await openDurable({ mode: "threaded", dir: directory.dir, onFatal });
   const applied = vi.spyOn(CopyPolicy.prototype, "applied");
   vi.spyOn(CopyPolicy.prototype, "startCopy").mockReturnValue(isThrottled);
-  for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
+  for (let n = 0; n < 20; n += 1) await appendAndApply(durable, puts(2 + n * 100, 100, 10_000));
   expect(applied.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(20e6);
   const path = join(directory.dir, "copy.db");
   const startCopy = () => report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
@@ -173,7 +173,7 @@ describe("a member's copy", () => {
     const { state } = durable;
     await report((done) => state.exportTo(path, done, "replacement"));
     const entries = puts(2002, 10, 1000);
-    await apply(durable, entries);
+    await appendAndApply(durable, entries);
     await report((done) => state.applyToCopy({ file: basename(path), entries, pace: "throttled" }, done));
     expect(truncate).not.toHaveBeenCalled();
     await report<void>((done) => state.leaveCopy(done));

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
 import type { StateImage } from "../../../src/server/workers/runner-interfaces.js";
-import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
+import { appendAndApply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 vi.mock("node:fs", { spy: true });
 
@@ -64,7 +64,7 @@ it("frees a replaced state file in steps, but only after its last snapshot has b
   const durable = await openDurable({ mode: "threaded", dir, onFatal });
   onTestFinished(() => close(durable));
   const { state, log } = durable;
-  await apply(durable, puts(2, 9, mebibyte));
+  await appendAndApply(durable, puts(2, 9, mebibyte));
   // Releasing a read point moves the WAL's pages to the state file.
   await (await report<StateImage | undefined>((done) => state.holdReadPoint(done)))?.close();
   const image = await report<StateImage | undefined>((done) => state.holdReadPoint(done));
@@ -84,7 +84,7 @@ it.runIf(process.platform === "linux")("does not truncate a state file that anot
   const durable = await openDurable({ mode: "threaded", dir, onFatal: vi.fn() });
   onTestFinished(() => close(durable));
   const { state, log } = durable;
-  await apply(durable, puts(2, 9, mebibyte));
+  await appendAndApply(durable, puts(2, 9, mebibyte));
   await (await report<StateImage | undefined>((done) => state.holdReadPoint(done)))?.close();
   const script = `
     const database = require("better-sqlite3")(process.argv[1], { readonly: true });

@@ -58,6 +58,8 @@ it.each([
 
   await close(durable);
   const reopened = await open();
-  expect([reopened.initial.hardState, reopened.initial.entries.at(-1)?.index]).toEqual([hardState, next + 1]);
+  const { hardState: stored, entries } = reopened.initial;
+  // Applying the last entry has raised the commit index.
+  expect([stored, entries.at(-1)?.index]).toEqual([{ ...hardState, commit: next + 1 }, next + 1]);
   await close(reopened);
 });

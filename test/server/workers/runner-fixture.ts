@@ -115,8 +115,15 @@ export function append(durable: Durable, write: LogBatch): Promise<void> {
   return report<void>((done) => durable.log.append(write, () => done()));
 }
 
+/** The entries must have been appended. */
 export function apply(durable: Durable, entries: readonly Entry[]): Promise<readonly Applied[]> {
   return report<readonly Applied[]>((done) => durable.state.apply(entries, done));
+}
+
+/** Submits entries to the log and to the state, without waiting in between. */
+export function appendAndApply(durable: Durable, entries: readonly Entry[]): Promise<readonly Applied[]> {
+  durable.log.append(batch(entries), () => undefined);
+  return apply(durable, entries);
 }
 
 export async function close({ log, state }: Durable): Promise<void> {

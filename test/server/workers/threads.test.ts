@@ -22,6 +22,7 @@ import { command as anyCommand } from "../state/command-arbitraries.js";
 import { op, range, text, txn } from "../state/state-fixture.js";
 import {
   append,
+  appendAndApply,
   apply,
   batch,
   close,
@@ -178,6 +179,7 @@ describe.each(modes)("%s runners", (mode) => {
     const { reader } = durable.state;
     for (let n = 0; n < 30; n += 1) {
       const index = 2 + n * 10;
+      await append(durable, batch(puts(index, 10)));
       const read = await report<unknown>((done) =>
         durable.state.apply(puts(index, 10), () =>
           done([reader.appliedIndex(), reader.revision(), reader.range(range(`k${index + 9}`)).kvs.length]),
@@ -190,20 +192,20 @@ describe.each(modes)("%s runners", (mode) => {
   it("report applied entries in order, with several batches in flight", async () => {
     const durable = await start({ mode });
     const indexes: number[] = [];
-    const wait = Array.from({ length: 10 }, (_, n) => apply(durable, puts(2 + n * 7, 7)));
+    const wait = Array.from({ length: 10 }, (_, n) => appendAndApply(durable, puts(2 + n * 7, 7)));
     for (const applied of wait) indexes.push(...(await applied).map(({ index }) => index));
     expect(indexes).toEqual(Array.from({ length: 70 }, (_, n) => n + 2));
   });
 
   it("make applied entries durable and report the durable index", async () => {
     const durable = await start({ mode });
-    void apply(durable, puts(2, 5));
+    void appendAndApply(durable, puts(2, 5));
     expect(await report<number>((done) => durable.state.makeDurable(done))).toBe(6);
   });
 
   it("compact in steps until nothing is left to delete", async () => {
     const durable = await start({ mode });
-    await apply(durable, [
+    await appendAndApply(durable, [
       ...puts(2, 50),
       command(52, { $case: "compact", value: { revision: 51n, physical: false } }),
     ]);
@@ -219,10 +221,10 @@ describe.each(modes)("%s runners", (mode) => {
 
   it("export a consistent copy of the state while applying continues", async () => {
     const durable = await start({ mode });
-    await apply(durable, puts(2, 100));
+    await appendAndApply(durable, puts(2, 100));
     const path = join(directory.dir, "copy.db");
     const exported = report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
-    await apply(durable, puts(102, 100));
+    await appendAndApply(durable, puts(102, 100));
     const facts = await exported;
     expect(facts).toMatchObject({ clusterId, appliedTerm: 1, membership: { voters: [memberId], learners: [] } });
     const { appliedIndex, revision } = facts as StateSummary;
@@ -236,25 +238,25 @@ describe.each(modes)("%s runners", (mode) => {
 
   it("hash a consistent state while applying continues, with the same result as the reader", async () => {
     const durable = await start({ mode });
-    await apply(durable, puts(2, 100));
+    await appendAndApply(durable, puts(2, 100));
     const { reader } = durable.state;
     const expected = reader.hashKv(0);
     const hash = (revision: number) => report<HashOutcome>((done) => durable.state.hashKv(revision, done));
     const hashed = hash(101);
-    await apply(durable, puts(102, 100));
+    await appendAndApply(durable, puts(102, 100));
     const outcome = await hashed;
     expect(outcome).toMatchObject({ kind: "hashed", result: { hash: expected.hash, hashRevision: 101 } });
     expect(await hash(0)).toEqual({ kind: "hashed", result: reader.hashKv(0) });
     expect(await report<number>((done) => durable.state.hashAll(done))).toBe(reader.hashAll());
     expect(await hash(202)).toEqual({ kind: "refused", status: status.FutureRev });
-    await apply(durable, [command(202, { $case: "compact", value: { revision: 150n, physical: false } })]);
+    await appendAndApply(durable, [command(202, { $case: "compact", value: { revision: 150n, physical: false } })]);
     expect(await hash(149)).toEqual({ kind: "refused", status: status.Compacted });
     expect(fatal).toEqual([]);
   });
 
   it("hash and export while switching to another state file", async () => {
     const durable = await start({ mode });
-    await apply(durable, puts(2, 10));
+    await appendAndApply(durable, puts(2, 10));
     const { reader } = durable.state;
     // Export directly, so that the helper thread has no file open yet.
     const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "secondary" });
@@ -276,7 +278,7 @@ describe.each(modes)("%s runners", (mode) => {
     writeFileSync(path, "taken");
     const result = await report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
     expect(result).toBeInstanceOf(ExportFailed);
-    expect(await apply(durable, puts(2, 1))).toHaveLength(1);
+    expect(await appendAndApply(durable, puts(2, 1))).toHaveLength(1);
     expect(fatal).toEqual([]);
   });
 
@@ -299,7 +301,7 @@ describe.each(modes)("%s runners", (mode) => {
 
   it("switch to another state file and keep the same reader", async () => {
     const durable = await start({ mode });
-    await apply(durable, puts(2, 10));
+    await appendAndApply(durable, puts(2, 10));
     const { reader, file } = durable.state;
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
@@ -309,7 +311,7 @@ describe.each(modes)("%s runners", (mode) => {
     await opened;
     expect(durable.state.file).toBe("state-2.db");
     for (const companion of ["", "-wal", "-shm"]) expect(existsSync(join(directory.dir, file + companion))).toBe(false);
-    await apply(durable, puts(12, 10));
+    await appendAndApply(durable, puts(12, 10));
     expect(durable.state.reader).toBe(reader);
     expect(reader.revision()).toBe(21);
     const copied = await report<StateSummary | ExportFailed>((done) =>
@@ -341,6 +343,7 @@ describe.each(modes)("%s runners", (mode) => {
   it("report a failure once, and nothing after it", async () => {
     const durable = await start({ mode });
     const reports: string[] = [];
+    await append(durable, batch(puts(2, 6)));
     durable.state.apply(puts(2, 1), () => reports.push("before"));
     durable.state.apply(puts(7, 1), () => reports.push("out of order"));
     durable.state.apply(puts(3, 1), () => reports.push("after"));
@@ -381,13 +384,13 @@ describe.each(modes)("%s runners", (mode) => {
 
   it("report the size of the WAL", async () => {
     const durable = await start({ mode });
-    await apply(durable, puts(2, 50, 2000));
+    await appendAndApply(durable, puts(2, 50, 2000));
     expect(durable.state.walBytes()).toBeGreaterThan(50 * 2000);
   });
 
   it("checkpoint the WAL as it grows", async () => {
     const durable = await start({ mode });
-    for (let n = 0; n < 40; n += 1) await apply(durable, puts(2 + n * 100, 100, 2000));
+    for (let n = 0; n < 40; n += 1) await appendAndApply(durable, puts(2 + n * 100, 100, 2000));
     // A member does this on every tick.
     const written = (): number => {
       durable.state.checkpoint();
@@ -426,7 +429,7 @@ describe("threads", () => {
         const middle = Math.floor(entries.length / 2);
         const applied: string[] = [];
         for (const part of [entries.slice(0, middle), entries.slice(middle)])
-          applied.push(serializeApplied(await apply(durable, part)));
+          applied.push(serializeApplied(await appendAndApply(durable, part)));
         results.push({ applied, hash: durable.state.reader.hashAll(), members: durable.state.reader.members() });
         await close(durable);
         fresh.remove();
@@ -468,7 +471,7 @@ describe("threads", () => {
     for (let round = 0; round < 30; round += 1) {
       const success = Array.from({ length: 100 }, (_, n) => op.put(`k${n + 100}`, `round ${round}`));
       const value = txn({ success });
-      await apply(durable, [command(2 + round, { $case: "txn", value })]);
+      await appendAndApply(durable, [command(2 + round, { $case: "txn", value })]);
       const { result, kvs } = await readOnWorker(durable);
       // The thread stops after any chunk of 30 if its time slice is over.
       taken.push(result.taken);
@@ -487,16 +490,18 @@ describe("threads", () => {
     ["a revision far in the past", 1050, 0n, [true, 1051, 1050]],
   ])("continue or restart a range on a worker thread at %s", async (_, count, compacted, expected) => {
     const durable = await start({ mode: "threaded" });
-    await apply(durable, puts(2, count));
+    await appendAndApply(durable, puts(2, count));
     if (compacted > 0n)
-      await apply(durable, [command(52, { $case: "compact", value: { revision: compacted, physical: false } })]);
+      await appendAndApply(durable, [
+        command(52, { $case: "compact", value: { revision: compacted, physical: false } }),
+      ]);
     const { result, kvs } = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 2000 });
     expect([result.restarted, result.revision, kvs.length]).toEqual(expected);
   });
 
   it("read a range on a worker thread after a switch to another state file", async () => {
     const durable = await start({ mode: "threaded" });
-    await apply(durable, puts(2, 50));
+    await appendAndApply(durable, puts(2, 50));
     expect((await readOnWorker(durable, { keys: 100 })).kvs).toHaveLength(50);
     const rest = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 51 });
     expect([rest.result.restarted, ...rest.kvs.map(({ key }) => text(key))]).toEqual([
@@ -512,14 +517,14 @@ describe("threads", () => {
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
-    await apply(durable, puts(52, 50));
+    await appendAndApply(durable, puts(52, 50));
     expect((await readOnWorker(durable, { keys: 100 })).kvs).toHaveLength(100);
     expect(fatal).toEqual([]);
   });
 
   it("keep a replaced state file until the threads that are still starting have opened it", async () => {
     const durable = await start({ mode: "threaded" });
-    await apply(durable, puts(2, 50));
+    await appendAndApply(durable, puts(2, 50));
     const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "secondary" });
     for (const file of ["state-2.db", "state-3.db"]) store.exportTo(join(directory.dir, file));
     store.close();
@@ -540,7 +545,7 @@ describe("threads", () => {
   it("count, sort and filter on a worker thread, and reject compacted revisions", async () => {
     const durable = await start({ mode: "threaded" });
     const { reader } = durable.state;
-    await apply(durable, puts(2, 50));
+    await appendAndApply(durable, puts(2, 50));
     const readWhole = async (more: Parameters<typeof range>[2]) => {
       const read = { kind: "range", request: range("k", "l", more) } as const;
       const outcome = await report<ReadOutcome | undefined>((done) =>
@@ -560,7 +565,7 @@ describe("threads", () => {
     expect(await readWhole({ countOnly: true, revision: 11n })).toMatchObject({ count: 10, revision: 51 });
     const sorted = await readWhole({ sortOrder: 2, sortTarget: 3, limit: 2n });
     expect(sorted).toMatchObject({ count: 50, more: true, modified: [51n, 50n] });
-    await apply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
+    await appendAndApply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
     expect(await readWhole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
     expect(fatal).toEqual([]);
   });
@@ -576,7 +581,7 @@ describe("threads", () => {
     await expectMeasured();
     await report((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.state.open("state-2.db", done));
-    await apply(durable, puts(2, 50));
+    await appendAndApply(durable, puts(2, 50));
     using call = vi.spyOn(ThreadLink.prototype, "call");
     reader.readOnWorker?.({ kind: "range", request: range("k", "l") }, anonymousCaller, () => undefined);
     Object.assign(call.mock.contexts[0] as object, { call: () => undefined });
@@ -586,7 +591,7 @@ describe("threads", () => {
   it("check the permissions for a long read against the commit that it reads", async () => {
     const durable = await start({ mode: "threaded" });
     const { reader } = durable.state;
-    await apply(durable, [
+    await appendAndApply(durable, [
       command(2, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } }),
       command(3, { $case: "txn", value: txn({ success: [op.put("k", "v", { lease: 7n })] }) }),
     ]);
@@ -609,7 +614,7 @@ describe("threads", () => {
       { $case: "userGrantRole", value: { user: "root", role: "root" } },
       { $case: "enable", value: {} },
     ] as const;
-    await apply(
+    await appendAndApply(
       durable,
       changes.map((change, at) => command(4 + at, { $case: "auth", value: { op: change } })),
     );
@@ -622,7 +627,7 @@ describe("threads", () => {
 
   it("leave ranges to the main thread while the worker has too many in flight", async () => {
     const durable = await start({ mode: "threaded" });
-    await apply(durable, puts(2, 50));
+    await appendAndApply(durable, puts(2, 50));
     const results: WorkerRangeResult[] = [];
     const submitRange = (): unknown =>
       durable.state.reader.rangeOnWorker?.(range("k", "l"), fromTheStart, (result) => results.push(result));
@@ -633,12 +638,12 @@ describe("threads", () => {
 
   it("export the state without blocking concurrent applies", async () => {
     const durable = await start({ mode: "threaded" });
-    for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
+    for (let n = 0; n < 20; n += 1) await appendAndApply(durable, puts(2 + n * 100, 100, 10_000));
     const order: string[] = [];
     const exported = report<StateSummary | ExportFailed>((done) =>
       durable.state.exportTo(join(directory.dir, "copy.db"), done),
     ).then(() => order.push("exported"));
-    await apply(durable, puts(2002, 10));
+    await appendAndApply(durable, puts(2002, 10));
     order.push("applied");
     await exported;
     expect(order).toEqual(["applied", "exported"]);
@@ -648,11 +653,11 @@ describe("threads", () => {
     const gate = join(directory.dir, "..", "gate");
     const waitAtGate = `while (process.getBuiltinModule("node:fs").existsSync(${JSON.stringify(gate)}))`;
     const durable = await start({ mode: "threaded", entries: interceptedThreads("helper", waitAtGate) });
-    await apply(durable, puts(2, 10));
+    await appendAndApply(durable, puts(2, 10));
     writeFileSync(gate, "");
     const order: string[] = [];
     const hashed = report<HashOutcome>((done) => durable.state.hashKv(0, done)).then(() => order.push("hashed"));
-    await apply(durable, puts(12, 10));
+    await appendAndApply(durable, puts(12, 10));
     order.push("applied");
     rmSync(gate);
     await hashed;

@@ -9,7 +9,16 @@ import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import type { CommandBody, ReadOutcome } from "../../../src/server/state/types.js";
 import type { HashOutcome, StateImage, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { bytes, none, put, range, StateFixture, text, toEnd } from "../state/state-fixture.js";
-import { apply, close, command, type Mode, modes, newDirectory, openDurable, report } from "./runner-fixture.js";
+import {
+  appendAndApply,
+  close,
+  command,
+  type Mode,
+  modes,
+  newDirectory,
+  openDurable,
+  report,
+} from "./runner-fixture.js";
 
 const seconds = 1_800_000_000;
 
@@ -28,7 +37,7 @@ async function setUp(mode: Mode) {
   const write = async (body: CommandBody): Promise<void> => {
     const entries = [command(reference.reader.appliedIndex() + 1, body)];
     reference.state.apply(entries);
-    await apply(durable, entries);
+    await appendAndApply(durable, entries);
   };
   const committedRevision = (): unknown => {
     const database = new BetterSqlite3(join(directory.dir, durable.state.file), { readonly: true });

@@ -16,7 +16,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { WriteBack } from "../../../src/server/workers/write-back.js";
-import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
+import { appendAndApply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 const polling = { timeout: 15_000, interval: 1 };
 
@@ -100,7 +100,7 @@ describe("an export by the threaded runner", () => {
       mode: "threaded",
       onFatal: (error: unknown) => fatal.push(error),
     });
-    for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
+    for (let n = 0; n < 20; n += 1) await appendAndApply(durable, puts(2 + n * 100, 100, 10_000));
     return durable;
   }
 
