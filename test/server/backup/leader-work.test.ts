@@ -38,7 +38,12 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
     replica: {
       status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n, memberId: 1n }),
       ...replica,
-      state: { committedState: () => ({ revision: 1 }), timestamp: () => ({ kind: "none" }), ...replica.state },
+      state: {
+        clusterVersion: () => undefined,
+        committedState: () => ({ revision: 1 }),
+        timestamp: () => ({ kind: "none" }),
+        ...replica.state,
+      },
       backup: { firstIndex: Infinity, ...replica.backup },
     },
     writer: { name: "one", host: "host", clientUrls: [] },

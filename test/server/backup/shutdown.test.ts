@@ -37,6 +37,7 @@ async function setUp(backup: BackupFixture) {
     state: {
       backupTimeline: () => timeline,
       committedState: () => writer.apply(),
+      clusterVersion: () => undefined,
       alarms: () => [],
       members: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
     },

@@ -60,12 +60,13 @@ describe("the group commit", () => {
   });
 
   it.each([
-    [100, [0, 100, 200, 300, 400, 500, 600, 700, 800, 900]],
-    [10, [0, 90, 180, 270, 360, 450, 540, 630, 720, 810, 900, 990]],
+    [1500, [0, 1500, 3000]],
+    [100, [0, 1000, 2000, 3000]],
+    [10, [0, 1000, 2000, 3000]],
   ])("after one write in each tick of %i ms runs at %j ms", (tickMs, expected) => {
     const { upkeep, commits } = setUp();
     const timesMs: number[] = [];
-    for (let nowMs = 0; nowMs < 1000; nowMs += tickMs) {
+    for (let nowMs = 0; nowMs < 4000; nowMs += tickMs) {
       upkeep.applied(write);
       upkeep.tick(nowMs);
       if (commits.length > 0) timesMs.push(nowMs);

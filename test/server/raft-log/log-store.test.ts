@@ -465,7 +465,7 @@ describe("the sentinel", () => {
     close();
     const path = join(dir, "raft.sentinel");
     const content = readFileSync(path);
-    expect(content).toHaveLength(34);
+    expect(content).toHaveLength(44);
     for (let at = 0; at < content.length * 8; at += 11) {
       const damaged = Buffer.from(content);
       damaged.writeUInt8(damaged.readUInt8(at >> 3) ^ (1 << (at & 7)), at >> 3);

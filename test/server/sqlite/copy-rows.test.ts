@@ -16,12 +16,12 @@ beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-copy-rows-"));
   source = new BetterSqlite3(join(dir, "source.db"));
   source.exec(`
-    PRAGMA journal_mode = WAL; PRAGMA application_id = 1234; PRAGMA user_version = 1005;
+    PRAGMA journal_mode = WAL; PRAGMA application_id = 1234; PRAGMA user_version = 6;
     ${stateSchema.create};
     CREATE TABLE "it's ""quoted"""(a TEXT UNIQUE, b);
     INSERT INTO "it's ""quoted""" VALUES (CAST(x'ff00fe' AS TEXT), 1.5), ('', NULL);
     WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
-      INSERT INTO rev SELECT i << 50, NULL, 0, i, zeroblob(i * 3) FROM n;
+      INSERT INTO rev SELECT i << 50, NULL, 0, i, zeroblob(i * 3), NULL FROM n;
     DELETE FROM rev WHERE crc % 2 = 0;
     INSERT INTO cur SELECT CAST(printf('key-%04d', crc) AS BLOB), id, 1, 1, crc % 3, 0, NULL FROM rev;
     INSERT INTO meta VALUES ('text', '5', 1), ('integer', 5, 2), ('blob', x'05', 3), ('large', 9223372036854775807, 4)`);
@@ -83,7 +83,7 @@ it("copies the schema, the header and every row, without free space", () => {
   const [path, expected] = [copy("copy.db", pause), vacuumed()];
   expect(contents(path)).toEqual(contents(expected));
   expect(statSync(path).size).toBeLessThan(statSync(expected).size * 1.02);
-  expect(pause).toHaveBeenCalledTimes(2006);
+  expect(pause).toHaveBeenCalledTimes(2007);
 });
 
 it("syncs the growing copy when the throttle flushes", () => {

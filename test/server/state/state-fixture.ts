@@ -15,10 +15,12 @@ import {
 import { WireError } from "../../../proto/status.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MembershipChange } from "../../../src/server/raft/types.js";
+import { downgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { checkStateFile, type StateFileSummary } from "../../../src/server/state/file/inspect-state-file.js";
 import { openState, type StateOptions } from "../../../src/server/state/file/open-state.js";
 import type { RecentLimits } from "../../../src/server/state/index/memory.js";
+import { stateSchema } from "../../../src/server/state/schema.js";
 import type { Applied, CommandBody, CommandResponse, State, StateReader } from "../../../src/server/state/types.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
@@ -208,8 +210,9 @@ export class StateFixture {
   }
 }
 
-/** Moves the rows of a merged key index that match `condition` to the staging table `young`, where earlier releases put new keys. */
+/** Downgrades a closed file to schema 5, and moves the keys that match `condition` to that schema's staging table `young`. */
 export function stageKeys(path: string, condition = "TRUE"): void {
+  downgradeFile("3.8", path, stateSchema);
   const database = new BetterSqlite3(path);
   database.exec(`INSERT INTO young SELECT * FROM cur WHERE ${condition}; DELETE FROM cur WHERE ${condition}`);
   database.close();

@@ -174,7 +174,7 @@ describe("watchers of different keys that together exceed the limit", () => {
     fixture.hub.restored();
     const loads = vi.spyOn(WatchedChange.prototype, "newEvent");
     catchUp(first);
-    while (loads.mock.calls.length < 60) expect(fixture.slice()).toBe(true);
+    while (loads.mock.calls.length < 10) expect(fixture.slice()).toBe(true);
     first.close();
     loads.mockRestore();
     fixture.settle();

@@ -7,7 +7,8 @@ function execute(path: string, sql: string): void {
   new Sqlite(path).exec(sql).close();
 }
 
-const downgrade = (path: string) => execute(path, "DROP TABLE young; DROP TABLE moment; PRAGMA user_version = 3");
+const downgrade = (path: string) =>
+  execute(path, "DROP TABLE dictionary; DROP TABLE moment_ms; DROP TABLE moment; PRAGMA user_version = 3");
 const dropHistory = (path: string) => execute(path, "DELETE FROM rev");
 
 async function restoreAfter(...edits: ((path: string) => void)[]) {

@@ -57,7 +57,7 @@ function createSource(kind: "live" | "copy", afterReadPoint?: () => void) {
     core: { appliedIndex: 1 },
     upkeep: { mergeMost: async () => undefined },
     state: {
-      reader: { size: () => ({ allocatedBytes: 100, inUseBytes: 100 }) } as StateReader,
+      reader: { size: () => ({ allocatedBytes: 100, inUseBytes: 100 }), savedBytes: () => 0 } as StateReader,
       walBytes: () => 0,
       holdReadPoint: (done) => {
         done(kind === "live" ? (image satisfies StateImage) : undefined);

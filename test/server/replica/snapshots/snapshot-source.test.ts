@@ -21,7 +21,7 @@ function setUp(needsCopy = false, sizeBytes = 100) {
     core: fake,
     upkeep: { mergeMost: async () => undefined },
     state: {
-      reader: { size } as StateReader,
+      reader: { size, savedBytes: () => 0 } as StateReader,
       walBytes: () => fake.walBytes,
       exportTo,
       holdReadPoint: (done) => {

@@ -1,13 +1,16 @@
 /** Torn state files are refused even though every row has a valid checksum. Consistent files are accepted. */
+
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { downgradeFile } from "../../../../src/server/sqlite/migrate-file.js";
 import { SelfCheck } from "../../../../src/server/state/checks/self-check.js";
-import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
+import { checkStateFile, receiveStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { StateStore } from "../../../../src/server/state/file/state-file-connection.js";
 import { StateLoader } from "../../../../src/server/state/file/state-loader.js";
+import { stateSchema } from "../../../../src/server/state/schema.js";
 import { bytes, StateFixture } from "../state-fixture.js";
 
 let fixture: StateFixture;
@@ -119,12 +122,13 @@ describe("a torn file", () => {
     expect(() => scrub("torn.db")).toThrow(/torn snapshot.*replace this member.*litectl snapshot verify/);
   });
 
-  it("with a key in both the key index and the staging table is refused", () => {
+  it("of schema 5 with a key in both the key index and the staging table is refused", () => {
     save("torn.db");
+    downgradeFile("3.8", at("torn.db"), stateSchema);
     const database = new BetterSqlite3(at("torn.db"));
     database.exec("INSERT INTO young SELECT * FROM cur LIMIT 1");
     database.close();
-    expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("stored twice") });
+    expect(receiveStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("damaged") });
   });
 
   it("with authentication enabled and no root user is refused", () => {

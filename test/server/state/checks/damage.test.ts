@@ -45,7 +45,7 @@ function check(rowsMax = 2, file = fixture.state.file): void {
   }
 }
 
-/** Runs a range on a read-only connection. Unlike the writer, such a connection leaves staged keys in their table. */
+/** Runs a range on a read-only connection. */
 function readOnlyRange(...args: Parameters<typeof range>): void {
   const handle = openStateReader({ dir: fixture.dir, file: fixture.state.file });
   try {
@@ -55,37 +55,34 @@ function readOnlyRange(...args: Parameters<typeof range>): void {
   }
 }
 
-describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
-  beforeEach(() => {
-    if (table === "young") stageKeys(join(fixture.dir, fixture.state.file));
-    expect(fixture.rows(`SELECT count(*) FROM ${table}`)).toEqual([[4]]);
-  });
+const keyDamages = [
+  ["has different key bytes", "SET key = x'6262' WHERE key = x'62'"],
+  ["points to its previous change", "SET id = 3 << 20 WHERE key = x'62'"],
+  ["has a different version", "SET ver = 7 WHERE key = x'62'"],
+  ["is marked as deleted", "SET dead = 1 WHERE key = x'62'"],
+];
 
-  it.each([
-    ["has different key bytes", "SET key = x'6262' WHERE key = x'62'"],
-    ["points to its previous change", "SET id = 3 << 20 WHERE key = x'62'"],
-    ["has a different version", "SET ver = 7 WHERE key = x'62'"],
-    ["is marked as deleted", "SET dead = 1 WHERE key = x'62'"],
-  ])("that %s is neither served nor overwritten", (_what, change) => {
-    damage(`UPDATE ${table} ${change}`);
+describe("a corrupt key", () => {
+  it.each(keyDamages)("that %s is neither served nor overwritten", (_what, change) => {
+    damage(`UPDATE cur ${change}`);
     expect(() => readOnlyRange("b")).toThrow(corrupt);
     expect(() => check()).toThrow(corrupt);
     expect(() => (fixture.reopen(), fixture.put("b", "new"))).toThrow(corrupt);
   });
 
   it("that points to the change of another key is detected by a range", () => {
-    damage(`UPDATE ${table} SET id = 2 << 20 WHERE key = x'62'`);
+    damage("UPDATE cur SET id = 2 << 20 WHERE key = x'62'");
     expect(() => readOnlyRange("a", toEnd)).toThrow(corrupt);
     expect(() => readOnlyRange("b", "c")).toThrow(corrupt);
   });
 
   it("that points to a missing change is detected by a range", () => {
-    damage(`UPDATE ${table} SET id = 99 << 20 WHERE key = x'62'`);
+    damage("UPDATE cur SET id = 99 << 20 WHERE key = x'62'");
     expect(() => readOnlyRange("a", toEnd)).toThrow(corrupt);
   });
 
   it("is detected by a keys-only range", () => {
-    damage(`UPDATE ${table} SET crt = 2 WHERE key = x'62'`);
+    damage("UPDATE cur SET crt = 2 WHERE key = x'62'");
     expect(() => readOnlyRange("a", toEnd, { keysOnly: true })).toThrow(corrupt);
   });
 });
@@ -95,9 +92,10 @@ it("a corrupt key is not overwritten by a writer that already has the file open"
   expect(() => fixture.put("b", "new")).toThrow(corrupt);
 });
 
-it("a corrupt key in the staging table is detected instead of being moved to the key index", () => {
+it.each(keyDamages)("a key in the staging table of schema 5 that %s is not moved to the key index", (_what, change) => {
+  fixture.state.close();
   stageKeys(join(fixture.dir, fixture.state.file));
-  damage("UPDATE young SET key = x'7a' WHERE key = x'61'");
+  damage(`UPDATE young ${change}`);
   expect(() => fixture.reopen()).toThrow(corrupt);
   expect(fixture.rows("SELECT count(*) FROM cur")).toEqual([[0]]);
 });

@@ -1,4 +1,4 @@
-/** The files of a state whose key index lags: which ones are merged, how they are marked, and how damage to them is reported. */
+/** The files of a state whose key index lags: which ones are merged, how their lag is recorded, and how damage to them is reported. */
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import type { RequestOp } from "../../../../proto/gen/etcd/rpc.js";
 import { hashKvAt, snapshotStatus } from "../../../../src/server/offline/snapshot-status.js";
 import { Database } from "../../../../src/server/sqlite/database.js";
-import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
+import { checkStateFile, receiveStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import { openStateReader } from "../../../../src/server/state/file/open-reader.js";
 import type { StateOptions } from "../../../../src/server/state/file/open-state.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
@@ -62,15 +62,15 @@ function plainView(file: string): unknown {
   return view;
 }
 
-const merged = { version: 5, lag: [], keys: ["a@8", "c@6", "d@7", "e@8", "f@9"] };
+const merged = { version: 6, lag: [], keys: ["a@8", "c@6", "d@7", "e@8", "f@9"] };
 const lagging = {
-  version: 1005,
+  version: 6,
   lag: ["indexed_revision=3", "merge_key=b", "merge_revision=7"],
   keys: ["a@4", "b@5", "c@3"],
 };
 
 describe("plain SQL", () => {
-  it("shows a version that earlier releases refuse while the index lags", () => {
+  it("shows the record of the lag while the index lags", () => {
     expect(plainView(path)).toEqual(lagging);
   });
 
@@ -113,7 +113,6 @@ describe("plain SQL", () => {
     copy.makeDurable("paused");
     expect(plainView(join(fixture.dir, "state-2.db"))).toEqual({
       ...merged,
-      version: 1005,
       lag: ["indexed_revision=9"],
     });
     fixture.state.switchFile("state-2.db", () => undefined);
@@ -267,7 +266,6 @@ describe("a lagging file", () => {
     ["no merge revision", "DELETE FROM meta WHERE k = 'merge_revision'"],
     ["no merge key", "DELETE FROM meta WHERE k = 'merge_key'"],
     ["no checksum", "DELETE FROM meta WHERE k = 'lag_checksum'"],
-    ["no mark in its header", "PRAGMA user_version = 5"],
     ["no first change after the watermark", "DELETE FROM rev WHERE id >> 20 = 4"],
     ["no last change of the merge", "DELETE FROM rev WHERE id >> 20 = 7"],
     ["a gap inside a revision", "DELETE FROM rev WHERE id = (8 << 20) + 1"],
@@ -283,7 +281,7 @@ describe("a lagging file", () => {
 });
 
 describe("a file of an earlier release with keys in the staging table", () => {
-  it("is read correctly without a writer, and a writer empties that table", async () => {
+  it("is read correctly without a writer, and a writer moves them to the key index", async () => {
     fixture.compact(6);
     const expected = [fixture.reader.hashAll(), fixture.reader.hashKv(0), fixture.reader.hashKv(7)] as const;
     fixture.state.close();
@@ -292,14 +290,24 @@ describe("a file of an earlier release with keys in the staging table", () => {
     expect([await hashKvAt(path, 0), await hashKvAt(path, 7)]).toEqual(expected.slice(1));
     expect(fixture.rows("SELECT count(*) FROM young")).toEqual([[3]]);
     fixture.reopen();
-    expect([fixture.rows("SELECT count(*) FROM young"), plainView(path)]).toEqual([[[0]], merged]);
+    expect(plainView(path)).toEqual(merged);
     expect([fixture.reader.hashAll(), fixture.reader.leaseKeys(5n).map(text)]).toEqual([expected[0], ["c", "e"]]);
   });
 
-  it("is emptied of them when it is installed as a snapshot", () => {
+  it("keeps them when it is installed as a snapshot", () => {
     fixture.state.exportTo(join(fixture.dir, "state-2.db"));
     stageKeys(join(fixture.dir, "state-2.db"));
+    expect(receiveStateFile(join(fixture.dir, "state-2.db"))).toMatchObject({ kind: "intact" });
     fixture.state.switchFile("state-2.db", () => undefined);
-    expect([fixture.rows("SELECT count(*) FROM young"), fixture.list("a", toEnd)]).toEqual([[[0]], pairs]);
+    expect(fixture.list("a", toEnd)).toEqual(pairs);
   });
+});
+
+it("a lagging file of schema 5, whose header has the version 1005, opens with the same content", async () => {
+  const hash = fixture.reader.hashAll();
+  damage("DROP TABLE dictionary; CREATE TABLE young AS SELECT * FROM cur LIMIT 0; PRAGMA user_version = 1005");
+  expect(await snapshotStatus(path)).toMatchObject({ revision: 9, keys: 5, hash });
+  const restarted = restartAfterCrash();
+  expect(plainView(join(restarted.dir, "state-1.db"))).toEqual(lagging);
+  expect([restarted.list("a", toEnd), restarted.reader.hashAll()]).toEqual([pairs, hash]);
 });

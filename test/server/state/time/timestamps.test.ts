@@ -1,11 +1,14 @@
 /** Tests of revision timestamps and authors: which revisions a time mark in the log applies to, wrong clocks, and compaction. */
+
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { rowChecksum } from "../../../../src/server/sqlite/checksum.js";
+import { downgradeFile } from "../../../../src/server/sqlite/migrate-file.js";
 import type { Caller } from "../../../../src/server/state/auth/auth-types.js";
 import { encodeCommand, encodeTimeMark } from "../../../../src/server/state/command-codec.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
+import { stateSchema } from "../../../../src/server/state/schema.js";
 import { packSpan } from "../../../../src/server/state/time/timestamp-milliseconds.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
 import { AuthFixture } from "../auth/auth-fixture.js";
@@ -347,7 +350,10 @@ describe("millisecond timestamps", () => {
   it("are unknown for revisions that an older release applied to the same file", () => {
     putAt(100);
     fixture.put("a", "");
-    const database = new BetterSqlite3(join(fixture.dir, fixture.state.file));
+    fixture.state.close();
+    const path = join(fixture.dir, fixture.state.file);
+    downgradeFile("3.8", path, stateSchema);
+    const database = new BetterSqlite3(path);
     const crc = rowChecksum(["time_ms_until", 2n]);
     database.prepare("UPDATE meta SET v = ?, crc = ? WHERE k = 'time_ms_until'").run(2n, crc);
     database.close();
