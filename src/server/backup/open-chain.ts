@@ -3,6 +3,7 @@ import { toPoint } from "../../backup/format/chains.js";
 import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
 import type { LeaderNotes } from "../../backup/format/snapshot.js";
+import { memberVersion } from "../../base/versions.js";
 import type { LogPosition } from "./log-segments.js";
 import type { SafePoint } from "./progress.js";
 import { ReadBack } from "./read-back.js";
@@ -56,12 +57,15 @@ export class OpenChain {
   }
 
   get isSnapshotDue(): boolean {
-    return this.schedule.isDue || this.unprovenIndex !== undefined || this.hasOtherVersion;
+    // A new leader ships entries before it has read the newest manifest.
+    const isOutdated = this.schedule.newest !== undefined && this.hasOtherVersion;
+    return this.schedule.isDue || this.unprovenIndex !== undefined || isOutdated;
   }
 
   /** After a downgrade, the older release can restore only from a snapshot in its format, which no compressed command follows. */
   get hasOtherVersion(): boolean {
-    return this.snapshotVersion !== this.#options.replica.state.clusterVersion();
+    // Until a new or restored cluster has a version, its snapshots are in this release's format.
+    return (this.snapshotVersion ?? memberVersion) !== (this.#options.replica.state.clusterVersion() ?? memberVersion);
   }
 
   get hasUnshippedEntries(): boolean {
