@@ -123,9 +123,9 @@ export class Shipper {
     return this.#auditor.result !== undefined;
   }
 
-  /** Whether the newest snapshot is not known to be of the current cluster version. */
+  /** Whether the newest snapshot is not known to be of the current cluster version. One in flight may be of another. */
   get awaitsSnapshot(): boolean {
-    return this.#chain.hasOtherVersion;
+    return this.#chain.hasOtherVersion || this.#snapshots.isRunning;
   }
 
   get isUploadingSnapshot(): boolean {
