@@ -485,8 +485,9 @@ export class LocalReplica implements Replica {
     sender.tick(nowMs);
     removal.tick();
     links.tick(nowMs);
-    this.components.upkeep.tick(nowMs);
+    // The upkeep comes later, because the state cannot be read after a failed commit.
     this.components.inflation.tick(nowMs);
+    this.components.upkeep.tick(nowMs);
     this.options.state.checkpoint();
   }
 
