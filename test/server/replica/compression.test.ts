@@ -1,0 +1,219 @@
+/** When a replica compresses a write, and which limits and guarantees hold for compressed writes. */
+import { describe, expect, it, onTestFinished } from "vitest";
+import { status } from "../../../proto/status.js";
+import { decodeCommand, encodeCommand, hasCompressedValues } from "../../../src/server/state/command-codec.js";
+import type { CommandBody } from "../../../src/server/state/types.js";
+import { compressible } from "../../support/compressible.js";
+import { versions } from "../state/compression/compressing-fixture.js";
+import { del, op, txn } from "../state/state-fixture.js";
+import {
+  applySlowly,
+  InMemoryCluster,
+  type InMemoryClusterOptions,
+  type MemberInstance,
+  putCommand,
+} from "./in-memory-cluster.js";
+import { defaultLimits } from "./one-member.js";
+
+/** Large enough to be compressed on the thread pool. */
+const pooledBytes = 1024 * 1024;
+
+function setVersion({ replica }: MemberInstance, version: string): Promise<unknown> {
+  return replica.proposeAsLeader({ $case: "clusterVersionSet", value: { version } });
+}
+
+async function startCluster(version?: string, options: InMemoryClusterOptions = {}) {
+  const cluster = new InMemoryCluster(options);
+  onTestFinished(() => cluster.close());
+  cluster.bootstrap(3);
+  const [leader, follower] = [await cluster.leader(), await cluster.follower()];
+  if (version !== undefined) await cluster.settle(setVersion(leader, version));
+  await cluster.put(follower.id, "first");
+  return { cluster, leader, follower };
+}
+
+/** Returns the version changes and the forms of the puts in a member's log, without the first put. */
+function logged({ core, stores }: MemberInstance): string[] {
+  const entries = stores.log.read({ from: core.firstIndex, to: core.commitIndex, bytesMax: Number.POSITIVE_INFINITY });
+  return entries.flatMap(({ kind, data }) => {
+    const body = kind === "command" ? decodeCommand(data).body : undefined;
+    if (body?.$case === "clusterVersionSet") return [body.value.version];
+    if (body?.$case !== "put" || Buffer.from(body.value.key).toString() === "first") return [];
+    return [hasCompressedValues(data) ? "compressed" : "plain"];
+  });
+}
+
+function forwardedForms({ delivered }: InMemoryCluster): boolean[] {
+  return delivered.flatMap((message) => (message.kind === "proposeForward" ? [hasCompressedValues(message.data)] : []));
+}
+
+/** The thread pool works in real time, so the simulated clock must wait for it. */
+async function untilProposed({ replica }: MemberInstance, count: number): Promise<void> {
+  await expect.poll(() => replica.counts().pendingProposals, { interval: 2, timeout: 30_000 }).toBe(count);
+}
+
+/** For a test that cannot know how many writes will be proposed. The clock advances too slowly for a timeout. */
+async function settleInRealTime(cluster: InMemoryCluster, promise: Promise<unknown>): Promise<void> {
+  const advance = () => Promise.race([promise.then(() => true), cluster.run(10).then(() => false)]);
+  await expect.poll(advance, { interval: 50, timeout: 30_000 }).toBe(true);
+}
+
+describe("compression", () => {
+  it("is used only while the cluster version allows it", async () => {
+    const { cluster, leader, follower } = await startCluster();
+    for (const version of [undefined, versions.plain, versions.compressing, versions.plain]) {
+      if (version !== undefined) await cluster.settle(setVersion(leader, version));
+      await cluster.until(() => follower.replica.state.clusterVersion() === version, "the follower has the version");
+      for (const { id } of [leader, follower]) await cluster.put(id, "k", compressible("k"));
+    }
+    expect(logged(leader).join(" ")).toBe(
+      "plain plain 3.8.0 plain plain 3.9.0 compressed compressed 3.8.0 plain plain",
+    );
+  });
+
+  it("is undone or skipped by the leader while a lower version is pending", async () => {
+    const { cluster, leader, follower } = await startCluster(versions.compressing);
+    cluster.hangingState = leader.id;
+    const writes = [leader, follower].map(
+      ({ replica }) =>
+        () =>
+          replica.propose(putCommand("k", compressible("k"))),
+    );
+    const done = Promise.all([setVersion(leader, versions.plain), ...writes.map((write) => write())]);
+    await cluster.run(200);
+    expect(leader.replica.state.clusterVersion()).toBe(versions.compressing);
+    cluster.hangingState = undefined;
+    await cluster.settle(done);
+    expect(forwardedForms(cluster).at(-1)).toBe(true);
+    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain", "plain"]);
+    expect(cluster.keys(leader.id)).toContain(`k=${compressible("k")}`);
+  });
+
+  it("is undone by the leader for a follower that lags behind a downgrade", async () => {
+    const { cluster, leader, follower } = await startCluster(versions.compressing);
+    cluster.hangingState = follower.id;
+    await cluster.settle(setVersion(leader, versions.plain));
+    const write = follower.replica.propose(putCommand("k", compressible("k")));
+    await cluster.until(() => cluster.keys(leader.id).includes(`k=${compressible("k")}`), "the leader has the key");
+    cluster.hangingState = undefined;
+    await cluster.settle(write);
+    expect(forwardedForms(cluster).at(-1)).toBe(true);
+    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain"]);
+  });
+
+  it("is skipped by a follower that has applied nothing of the term, whose leader may run the older release", async () => {
+    const { cluster, leader, follower } = await startCluster(versions.compressing);
+    const resume = applySlowly(follower);
+    await cluster.settle(setVersion(leader, versions.plain));
+    cluster.drops = ({ from, kind }) => from === follower.id && kind === "preVote";
+    cluster.kill(leader.id);
+    const next = await cluster.leader();
+    const write = follower.replica.propose(putCommand("k", compressible("k")));
+    await cluster.until(() => cluster.keys(next.id).length === 2, "the leader has the key");
+    expect(follower.replica.state.clusterVersion()).toBe(versions.compressing);
+    expect(forwardedForms(cluster)).toEqual([false, false]);
+    resume();
+    await cluster.settle(write);
+  });
+
+  it("is undone if the version is lowered while the thread pool works", async () => {
+    const { cluster, leader } = await startCluster(versions.compressing);
+    const value = compressible("k", pooledBytes);
+    const done = Promise.all([leader.replica.propose(putCommand("k", value)), setVersion(leader, versions.plain)]);
+    await untilProposed(leader, 2);
+    await cluster.settle(done);
+    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain"]);
+    expect(cluster.keys(leader.id).includes(`k=${value}`)).toBe(true);
+  });
+});
+
+const from = (connection: string, signal = new AbortController().signal) => ({
+  owner: { client: "client", connection },
+  signal,
+});
+
+describe("while a large value is compressed on the thread pool", () => {
+  const large = putCommand("k", compressible("large", pooledBytes));
+
+  it("later writes of its connection wait, and those of other connections do not", async () => {
+    const { cluster, leader } = await startCluster(versions.compressing);
+    const bodies: CommandBody[] = [large, putCommand("k"), large, { $case: "deleteRange", value: del("k") }];
+    const own = bodies.map((body) => leader.replica.propose(body, from("a")));
+    const other = leader.replica.propose(putCommand("other"), from("b"));
+    await untilProposed(leader, 5);
+    const outcomes = await cluster.settle(Promise.all([other, ...own]));
+    expect(outcomes.map(({ revision }) => revision)).toEqual([3, 4, 5, 6, 7]);
+    expect(logged(leader)).toEqual(["3.9.0", "plain", "compressed", "plain", "compressed"]);
+  });
+
+  it("a write that is cancelled while it waits for the pool is dropped, and the next one proceeds", async () => {
+    const { cluster, leader } = await startCluster(versions.compressing);
+    const controller = new AbortController();
+    const done = Promise.allSettled([
+      leader.replica.propose(putCommand("other", compressible("other", pooledBytes)), from("b")),
+      leader.replica.propose(large, from("a", controller.signal)),
+      leader.replica.propose(putCommand("k", "last"), from("a")),
+    ]);
+    controller.abort();
+    await untilProposed(leader, 2);
+    const outcomes = await cluster.settle(done);
+    expect(outcomes.map((outcome) => outcome.status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
+    expect(logged(leader)).toEqual(["3.9.0", "plain", "compressed"]);
+  });
+
+  it("a cancelled write does not let later writes overtake earlier ones", async () => {
+    const { cluster, leader } = await startCluster(versions.compressing);
+    const controller = new AbortController();
+    const first = leader.replica.propose(large, from("a"));
+    leader.replica.propose(large, from("a", controller.signal)).catch(() => undefined);
+    const last = leader.replica.propose(putCommand("k", "last"), from("a"));
+    controller.abort();
+    await settleInRealTime(cluster, Promise.all([first, last]));
+    expect(logged(leader).at(-1)).toBe("plain");
+    expect(cluster.keys(leader.id).includes("k=last")).toBe(true);
+  });
+});
+
+const zeros = (length: number): string => "\0".repeat(length);
+
+describe("the original size counts", () => {
+  it.each<[string, (length: number) => CommandBody]>([
+    ["a put", (length) => putCommand("k", zeros(length))],
+    [
+      "nested transactions",
+      (length) => {
+        const inner = op.txn({ success: [op.txn({ success: [op.put("a", zeros(length))] })] });
+        return { $case: "txn", value: txn({ success: [inner], failure: [op.put("b", zeros(2000))] }) };
+      },
+    ],
+  ])("for --max-request-bytes, to the byte, in %s", async (_, create) => {
+    const length = 20_000;
+    // The sequence number has one byte.
+    const requestBytesMax = encodeCommand({ origin: 1n, boot: 1, sequence: 1 }, create(length)).length;
+    const { cluster, leader } = await startCluster(versions.compressing, {
+      limits: { ...defaultLimits, requestBytesMax },
+    });
+    await cluster.settle(leader.replica.propose(create(length)));
+    await expect(cluster.settle(leader.replica.propose(create(length + 1)))).rejects.toThrow(
+      status.RequestTooLarge.message,
+    );
+    leader.stores.state.commit();
+    expect(leader.replica.state.savedBytes()).toBeGreaterThan(length / 2);
+  });
+
+  it("for the window of proposals", async () => {
+    const proposed: number[] = [];
+    for (const version of [versions.plain, versions.compressing]) {
+      const { cluster, follower } = await startCluster(version);
+      cluster.hangingState = follower.id;
+      const writes = Array.from({ length: 300 }, () => follower.replica.propose(putCommand("k", zeros(60_000))));
+      await cluster.run(100);
+      proposed.push(forwardedForms(cluster).length);
+      cluster.hangingState = undefined;
+      await cluster.settle(Promise.all(writes));
+      expect(logged(follower).at(-1)).toBe(version === versions.plain ? "plain" : "compressed");
+    }
+    expect(proposed[0]).toBeLessThan(200);
+    expect(proposed[1]).toBe(proposed[0]);
+  });
+});
