@@ -1,4 +1,5 @@
 /** The seeded random choices of a crash run: the writes of each writer, and when the member is killed. */
+import { compressedBytesMin } from "../../src/server/state/kv/compression.js";
 import type { Change, Write } from "./history.js";
 
 /** A small PRNG with 32 bits of state, so that a printed seed reproduces the same choices. */
@@ -44,7 +45,9 @@ export class Writer {
   }
 
   #put(key: string, id: string): Change {
-    return { kind: "put", key, value: `${id} ${".".repeat(this.#rng.below(300))}` };
+    // A third of the values are compressed.
+    const padding = this.#rng.below(300) + (this.#rng.below(3) === 0 ? compressedBytesMin : 0);
+    return { kind: "put", key, value: `${id} ${".".repeat(padding)}` };
   }
 
   #key(): string {

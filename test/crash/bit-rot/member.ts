@@ -12,6 +12,7 @@ import { openStateReader, type StateReaderHandle } from "../../../src/server/sta
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import { sharedRecentMemory } from "../../../src/server/state/index/memory.js";
 import type { Applied, CommandBody, State } from "../../../src/server/state/types.js";
+import { compressedValues } from "../../support/compressible.js";
 
 export const memberId = 0x8e9e05c52164694dn;
 const clusterId = 0xcdf818194e3a8c32n;
@@ -74,7 +75,12 @@ export class RotMember {
   perform(bodies: readonly CommandBody[]): readonly Applied[] {
     const entries = bodies.map((body): Entry => {
       this.#last += 1;
-      const data = encodeCommand({ origin: memberId, boot: 1, sequence: this.#last }, body, serverCaller);
+      const data = encodeCommand(
+        { origin: memberId, boot: 1, sequence: this.#last },
+        body,
+        serverCaller,
+        compressedValues(body),
+      );
       return { index: this.#last, term: this.#term, kind: "command", data };
     });
     const hardState = { term: this.#term, vote: memberId, commit: this.#last };

@@ -4,7 +4,9 @@
  */
 import { PutRequest, RangeRequest, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
+import { memberVersion } from "../../../src/base/versions.js";
 import type { Applied, CommandBody, StateReader } from "../../../src/server/state/types.js";
+import { compressible } from "../../support/compressible.js";
 import { SeededRandom } from "../plan.js";
 import { memberId } from "./member.js";
 
@@ -27,7 +29,7 @@ function range(key: Uint8Array, rangeEnd: Uint8Array, more: Partial<RangeRequest
 
 function randomCommand(rng: SeededRandom, at: number): CommandBody {
   const n = rng.below(keyCount);
-  const value = `${at} ${".".repeat(rng.below(200))}`;
+  const value = at % 4 === 0 ? compressible(at) : `${at} ${".".repeat(rng.below(200))}`;
   const draw = rng.below(10);
   if (draw === 0) {
     return { $case: "deleteRange", value: { key: keyAt(n), rangeEnd: none, prevKv: false } };
@@ -66,7 +68,7 @@ export function initialCommands(seed: number, count: number): readonly CommandBo
   ];
   return [
     { $case: "memberPublish", value: { id: memberId, name: "m1", clientUrls: ["http://localhost:2379"] } },
-    { $case: "clusterVersionSet", value: { version: "3.7.0" } },
+    { $case: "clusterVersionSet", value: { version: memberVersion } },
     ...leases,
     ...auth,
     ...Array.from({ length: count }, (_, at) => randomCommand(rng, at)),

@@ -113,7 +113,7 @@ export function openOneMember({ dataDir, limits, onFatal }: OneMemberOptions): O
     identity: initial.identity,
     bootCount: initial.bootCount,
     log: inlineLog(log, inline),
-    state: inlineState(state, inline),
+    state: inlineState(state, { ...inline, log }),
     clock: systemClock,
     schedule: (work) => void setImmediate(work),
     peers: noPeers,

@@ -8,6 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { memberVersion } from "../../../src/base/versions.js";
+import { compressible } from "../../support/compressible.js";
 import { fc } from "../../support/fast-check.js";
 import { type OpenedMember as Member, openOneMember } from "./one-member.js";
 
@@ -37,11 +39,18 @@ async function startIn(dataDir: string, catchUpEntries = 5000): Promise<Member> 
   return member;
 }
 
+/** Starts a member whose cluster version allows compression. */
+async function startCompressing(dataDir: string, catchUpEntries?: number): Promise<Member> {
+  const member = await startIn(dataDir, catchUpEntries);
+  await member.replica.proposeAsLeader({ $case: "clusterVersionSet", value: { version: memberVersion } });
+  return member;
+}
+
 /** Sends `count` concurrent puts, and resolves when all are acknowledged. */
 function write(member: Member, from: number, count: number): Promise<Acknowledged[]> {
   return Promise.all(
     Array.from({ length: count }, async (_, n): Promise<Acknowledged> => {
-      const pair = { key: `k${(from + n) % 37}`, value: `v${from + n}` };
+      const pair = { key: `k${(from + n) % 37}`, value: n % 3 === 0 ? compressible(from + n) : `v${from + n}` };
       const value = PutRequest.fromPartial({ key: text.encode(pair.key), value: text.encode(pair.value) });
       const { revision } = await member.replica.propose<"put">({ $case: "put", value });
       return { ...pair, revision };
@@ -71,6 +80,7 @@ async function expectAll(dataDir: string, writes: readonly Acknowledged[]): Prom
     for (const written of writes) expect(valueAt(member, written)).toBe(written.value);
     const next = await write(member, 1_000_000, 1);
     expect(next[0]?.revision).toBe(last + 1);
+    expect(member.replica.state.savedBytes()).toBeGreaterThan(0);
   } finally {
     await member.close();
   }
@@ -79,7 +89,7 @@ async function expectAll(dataDir: string, writes: readonly Acknowledged[]): Prom
 const logFiles = /^raft\./;
 const stateFiles = /^state-/;
 
-it("stores the commit index at a clean stop, and not with each write", async () => {
+it("knows its commit index after a kill and after a clean stop", async () => {
   const [live, killed] = [join(scratch, "live"), join(scratch, "killed")];
   const member = await startIn(live);
   await write(member, 0, 10);
@@ -93,13 +103,13 @@ it("stores the commit index at a clean stop, and not with each write", async () 
     stored.push(reopened.initial.hardState.commit);
     await reopened.close();
   }
-  expect(stored).toEqual([1, committedIndex]);
+  expect(stored).toEqual([committedIndex, committedIndex]);
 });
 
 describe("after a power loss", () => {
   it("a state file from any earlier point catches up from the log", async () => {
     const live = join(scratch, "live");
-    const member = await startIn(live);
+    const member = await startCompressing(live);
     const writes: Acknowledged[] = [];
     const imageCount = 8;
     for (let imageNumber = 0; imageNumber < imageCount; imageNumber += 1) {
@@ -115,7 +125,7 @@ describe("after a power loss", () => {
 
   it("a state file that lost any tail of its write-ahead log catches up from the log", async () => {
     const live = join(scratch, "live");
-    const member = await startIn(live);
+    const member = await startCompressing(live);
     const writes: Acknowledged[] = [];
     for (let batch = 0; batch < 20; batch += 1) writes.push(...(await write(member, batch * 10, 10)));
     const image = join(scratch, "image");
@@ -138,7 +148,7 @@ describe("after a power loss", () => {
 
   it("a compacted log still covers every state file that can survive", async () => {
     const live = join(scratch, "live");
-    const member = await startIn(live, 50);
+    const member = await startCompressing(live, 50);
     const writes: Acknowledged[] = [];
     const images: { dir: string; appliedIndex: number }[] = [];
     for (let batch = 0; batch < 30; batch += 1) {

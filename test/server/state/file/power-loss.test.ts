@@ -9,7 +9,8 @@ import type { LogBatch, LogStore } from "../../../../src/server/raft-log/types.j
 import { openState } from "../../../../src/server/state/file/open-state.js";
 import { fc } from "../../../support/fast-check.js";
 import { command } from "../command-arbitraries.js";
-import { clusterId, memberId, StateFixture } from "../state-fixture.js";
+import { CompressingFixture, withLargeValues } from "../compression/compressing-fixture.js";
+import { clusterId, memberId } from "../state-fixture.js";
 
 const emptyBatch: LogBatch = {
   hardState: undefined,
@@ -21,7 +22,7 @@ const emptyBatch: LogBatch = {
 
 /** A member whose state is synced only on request. It never fails, so it also provides the expected hash. */
 class Member {
-  readonly fixture = new StateFixture();
+  readonly fixture = new CompressingFixture();
   readonly log: LogStore;
   /** Size of the state's WAL at the last sync. */
   syncedBytes = 0;
@@ -78,6 +79,7 @@ function hashAfterPowerLoss(member: Member, lost: number): [hash: number, replay
     const missing = entries.filter(({ index }) => index > state.reader.appliedIndex());
     expect(state.reader.appliedIndex()).toBeGreaterThanOrEqual(firstIndex - 1);
     state.apply(missing);
+    expect(state.reader.savedBytes()).toBe(member.fixture.reader.savedBytes());
     const hash = state.reader.hashAll();
     state.close();
     log.close();
@@ -90,7 +92,7 @@ function hashAfterPowerLoss(member: Member, lost: number): [hash: number, replay
 describe("a power loss", () => {
   it("loses nothing that is in the log, wherever it truncates the state's unsynced writes", () => {
     const member = new Member();
-    const commands = fc.sample(command, { seed: 4711, numRuns: 240 });
+    const commands = fc.sample(command.map(withLargeValues), { seed: 4711, numRuns: 240 });
     let replayed = 0;
     for (let at = 0; at < commands.length; at += 12) {
       const bodies = commands.slice(at, at + 12);
@@ -104,6 +106,7 @@ describe("a power loss", () => {
       }
       if (at % 48 === 0) member.sync();
     }
+    expect(member.fixture.verifiedSavings()).toBeGreaterThan(0);
     member.close();
     expect(replayed).toBeGreaterThan(500);
   });
