@@ -13,6 +13,7 @@ import type {
   TxnRequest,
   TxnResponse,
 } from "../../proto/gen/etcd/rpc.js";
+import { DowngradeRequest_DowngradeAction as DowngradeAction } from "../../proto/gen/etcd/rpc.js";
 import { status } from "../../proto/status.js";
 import type { CommandBody } from "../../src/server/state/types.js";
 
@@ -76,6 +77,7 @@ export class SequentialModel {
   readonly leases = new Map<bigint, number>();
   private readonly removedMembers = new Set<bigint>();
   private readonly versions = new Map<string, Version[]>();
+  private isDowngrading = false;
   private sortedKeys: string[] = [];
   /** Changes by revision, from revision 2 on. */
   private readonly history: (readonly Version[])[] = [];
@@ -161,6 +163,10 @@ export class SequentialModel {
         // The publish was proposed before the member's removal but committed after it.
         if (this.removedMembers.has(body.value.id)) fail(status.MemberNotFound);
         return "";
+      case "downgrade":
+        if (body.value.action === DowngradeAction.ENABLE && this.isDowngrading) fail(status.DowngradeInProcess);
+        this.isDowngrading = body.value.action === DowngradeAction.ENABLE;
+        return "";
       case "alarm":
       case "memberAdd":
       case "memberUpdate":
@@ -168,7 +174,6 @@ export class SequentialModel {
       case "leaseCheckpoint":
       case "clusterVersionSet":
       case "timeMark":
-      case "downgrade":
       case "trustSet":
       case "moved":
       case "auth":

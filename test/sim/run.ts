@@ -8,17 +8,18 @@ import { LeaseValidator } from "../checkers/lease-validators.js";
 import { LockValidator } from "../checkers/lock-validator.js";
 import { HistoryChecks } from "./checks/history-checks.js";
 import { name, RaftChecks } from "./checks/raft-checks.js";
+import { storedSavings } from "./checks/state-checks.js";
 import { call } from "./clients/call.js";
 import { type ClientContext, type ClientCounts, KvClient } from "./clients/kv-client.js";
 import { LeaseClient } from "./clients/lease-client.js";
 import { LockClient, lockPrefix } from "./clients/lock-client.js";
-import { anchorKey, putRequest } from "./clients/requests.js";
+import { anchorKey, putRequest, valueBytesMax } from "./clients/requests.js";
 import { WatchClient } from "./clients/watch-client.js";
 import { SimCluster } from "./cluster/cluster.js";
 import { Joins } from "./cluster/joins.js";
 import type { SimMember } from "./cluster/member.js";
 import { type FaultKind, faultKinds, Nemesis, operatorFaults } from "./cluster/nemesis.js";
-import { Operator } from "./cluster/operator.js";
+import { Operator, plainVersion } from "./cluster/operator.js";
 import { type Tuning, tune } from "./cluster/tuning.js";
 import { disk, resetFiles } from "./disk/virtual-fs.js";
 import { Network } from "./world/network.js";
@@ -60,7 +61,7 @@ const bootstrapIndex = 1;
 const settleMs = 60_000;
 const lateLeaseMs = 6000;
 /** An upper bound on the size of the clients' entries. */
-const entryBytesMax = 1000;
+const entryBytesMax = { small: 1000, large: 1000 + 8 * valueBytesMax } as const;
 
 export async function runSeed(options: RunOptions): Promise<RunResult> {
   const run = new Run(options);
@@ -86,6 +87,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   return { ...run.result(), violation };
 }
 
+const isInflated = ({ dir, parts, damaged }: SimMember): boolean =>
+  parts === undefined || damaged || storedSavings(`${dir}/${parts.state.file}`).every((bytes) => bytes === 0);
+
 class Run {
   readonly world: World;
   private readonly options: RunOptions;
@@ -110,10 +114,13 @@ class Run {
     this.world = new World(options.seed);
     this.world.onTrace = options.onTrace;
     const random = this.world.random("run");
-    // Auto-maintenance depends on the seed alone, so that it does not change the recorded seeds that find the planted bugs.
+    // These depend on the seed alone, so that they do not change the recorded seeds that find the planted bugs. They exclude each other,
+    // because large values would fill the small quota.
+    const hasDowngrades = options.only?.includes("downgrade") ?? (options.seed % 3 === 2 && options.seed % 7 !== 0);
     const tuning = {
       ...tune(this.world.random("tuning"), options.opsPerSecond),
-      hasAutoMaintenance: options.seed % 7 === 0,
+      hasAutoMaintenance: options.seed % 7 === 0 && !hasDowngrades,
+      hasDowngrades,
     };
     this.tuning = options.join ? { ...tuning, memberCount: 1 } : tuning;
     // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
@@ -121,6 +128,7 @@ class Run {
     const bySeed: Partial<Record<FaultKind, boolean>> = {
       rollback: options.seed % 5 === 3,
       renumber: options.seed % 6 === 4,
+      downgrade: hasDowngrades,
     };
     const faults = options.only ?? faultKinds.filter((kind) => bySeed[kind] ?? randomFor(kind).chance(0.3));
     this.faults = options.join ? faults.filter((kind) => !operatorFaults.includes(kind)) : faults;
@@ -157,6 +165,7 @@ class Run {
       history: this.history,
       keyCount: this.tuning.keyCount,
       thinkMs: this.tuning.thinkMs,
+      hasLargeValues: hasDowngrades,
       leases: [],
       ports: () => this.cluster.ports,
       stopping: () => this.stopping,
@@ -175,7 +184,7 @@ class Run {
       entries: this.history.appliedIndex,
       events: world.eventCount,
       simulatedMs: world.nowMs,
-      tallies: Object.fromEntries(world.tallies),
+      tallies: { ...Object.fromEntries(world.tallies), "compressed entries": this.history.compressedEntries },
     };
   }
 
@@ -203,6 +212,7 @@ class Run {
     await this.recover();
     await this.endClients();
     this.checkDenied();
+    if (this.tuning.hasDowngrades === true) await this.checkInflation();
     await this.checkLeaks();
   }
 
@@ -225,8 +235,9 @@ class Run {
   private async checkBounds(): Promise<void> {
     const { replica, raft } = this.tuning;
     const tailEntries = replica.catchUpEntries + replica.logSlackEntries + raft.applyEntriesMax;
+    const tailBytes = tailEntries * entryBytesMax[this.shared.hasLargeValues ? "large" : "small"];
     // A snapshot may pin the log at up to four times its limit. Uncommitted entries are in addition to that.
-    const logBytesMax = 5 * replica.logBytesMax + raft.uncommittedBytesMax + tailEntries * entryBytesMax;
+    const logBytesMax = 5 * replica.logBytesMax + raft.uncommittedBytesMax + tailBytes;
     while (!this.stopping) {
       await this.world.sleep(1000);
       for (const { id, parts } of this.cluster.up) {
@@ -351,6 +362,16 @@ class Run {
       if (finding !== undefined) throw new Violation(`lease ${finding.problem}`, finding.detail);
       return this.leases.alive.length === 0;
     });
+  }
+
+  /** Checks that a downgrade leaves no compressed value on any member, whatever the earlier ones and the faults have left. */
+  private async checkInflation(): Promise<void> {
+    await this.until("the downgrade", settleMs, async () => {
+      await this.operator.downgrade(true);
+      const state = this.cluster.leader?.parts?.replica.state;
+      return state?.clusterVersion() === plainVersion && state.downgradeTarget() !== undefined;
+    });
+    await this.until("the inflation", settleMs, () => this.cluster.current.every(isInflated));
   }
 
   /** Checks that no streams, events or proposals remain after the clients have disconnected. */

@@ -4,7 +4,18 @@ import type { Mutation } from "./mutations.js";
 const writer = "src/server/state/index/writer.ts";
 const connection = "src/server/state/file/state-file-connection.ts";
 
+const compression = "src/server/replica/command-compression.ts";
+
 export const stateMutations: readonly Mutation[] = [
+  {
+    name: "compressed-after-downgrade",
+    finds: ["cluster version"],
+    seeds: 20,
+    minutes: 2,
+    bug: "the leader appends a compressed command from a follower that has not applied the lower cluster version",
+    only: ["downgrade", "delay"],
+    patches: [{ file: compression, find: "&& !this.isAllowed() ?", replace: "&& false ?" }],
+  },
   {
     name: "merge-skips-key",
     finds: ["key index", "state machine"],
@@ -131,7 +142,7 @@ export const stateMutations: readonly Mutation[] = [
     minutes: 1,
     bug: "an exported copy has a lagging key index",
     only: ["defrag"],
-    patches: [{ file: connection, find: "      mergeStateFile(path, throttle);", replace: "" }],
+    patches: [{ file: connection, find: "copy.mergeInSteps(throttle);", replace: "" }],
   },
   {
     name: "close-unmerged",

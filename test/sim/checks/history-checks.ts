@@ -5,7 +5,8 @@
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId } from "../../../src/server/raft/types.js";
-import { decodeCommand } from "../../../src/server/state/command-codec.js";
+import { decodeCommand, hasCompressedValues, inflateCommand } from "../../../src/server/state/command-codec.js";
+import { supportsCompression } from "../../../src/server/state/kv/compression.js";
 import type { Applied, Change, CommandBody } from "../../../src/server/state/types.js";
 import type { LeaseValidator } from "../../checkers/lease-validators.js";
 import {
@@ -39,6 +40,9 @@ export class HistoryChecks {
   private readonly results: ModelResult[] = [];
   private readonly writes = new Map<WriteName, AppliedWrite>();
   private readonly hashes = new Map<number, { readonly hash: number; readonly member: MemberId }>();
+  /** The cluster version after the last applied entry. */
+  clusterVersion: string | undefined;
+  compressedEntries = 0;
   /** The highest revision and index that were returned to any client. */
   observedRevision = 1;
   observedIndex = 0;
@@ -97,6 +101,7 @@ export class HistoryChecks {
       this.results.push({ failure: undefined, revision, responseText: "", changes: [] });
       return;
     }
+    this.followVersion(entry, body);
     const leased = body.$case === "leaseRevoke" ? this.model.leases.has(body.value.id) : false;
     const result = this.model.apply(body, entry.term);
     this.results.push(result);
@@ -106,6 +111,14 @@ export class HistoryChecks {
     if (this.writes.has(write))
       throw new Violation("exactly once", `write ${write} is in the log a second time, at ${entry.index}`);
     this.writes.set(write, { ...result, index: entry.index });
+  }
+
+  private followVersion({ index, kind, data }: Entry, body: CommandBody): void {
+    if (body.$case === "clusterVersionSet") this.clusterVersion = body.value.version;
+    if (kind !== "command" || !hasCompressedValues(data)) return;
+    this.compressedEntries += 1;
+    if (supportsCompression(this.clusterVersion)) return;
+    throw new Violation("cluster version", `entry ${index} is compressed in version ${this.clusterVersion}`);
   }
 
   private followLease(body: CommandBody, leased: boolean): void {
@@ -147,7 +160,7 @@ function decodeBody(entry: Entry): CommandBody | undefined {
     case "noop":
       return undefined;
     case "command":
-      return decodeCommand(entry.data).body;
+      return decodeCommand(hasCompressedValues(entry.data) ? inflateCommand(entry.data) : entry.data).body;
     case "change":
       return decodeCommand(decodeChange(entry.data).command).body;
   }

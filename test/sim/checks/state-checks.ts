@@ -18,6 +18,12 @@ export function storedLag(path: string): "none" | "lagging" | "partly merged" {
   return found.includes("merge_key") ? "partly merged" : found.length > 0 ? "lagging" : "none";
 }
 
+/** Returns the bytes that compression saves in a file: according to its rows, and according to its `meta` table. */
+export function storedSavings(path: string): readonly [rows: number, meta: number] {
+  const sql = "SELECT total(size - octet_length(kv)), (SELECT total(v) FROM meta WHERE k = 'saved_bytes') FROM rev";
+  return inspectDatabase(path, (database) => database.prepare<[], [number, number]>(sql).raw().get()) ?? [0, 0];
+}
+
 export class StateChecks {
   private readonly member: SimMember;
   private readonly state: State;
@@ -47,6 +53,13 @@ export class StateChecks {
     const pairs = inspectDatabase(path, (database) => database.prepare<[], Buffer>(sql).pluck().all()) ?? [];
     const kvs = pairs.map((pair) => decodePair(pair));
     this.compare(`the keys in ${what}`, describeRange({ kvs, count: BigInt(kvs.length), more: false }));
+  }
+
+  /** The file must have no open transaction. */
+  countsSavedBytes(path: string, when: string): void {
+    const [rows, meta] = storedSavings(path);
+    if (rows === meta || this.member.damaged) return;
+    throw new Violation("saved bytes", `${name(this.member.id)} counts ${meta} saved bytes ${when}, but has ${rows}`);
   }
 
   /** Checks that a crash now could be recovered from: `rev` must have every revision that the key index lacks. */

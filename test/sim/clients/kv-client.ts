@@ -14,6 +14,7 @@ export interface ClientContext {
   readonly history: HistoryChecks;
   readonly keyCount: number;
   readonly thinkMs: number;
+  readonly hasLargeValues: boolean;
   /** Leases granted to any client, oldest first. */
   readonly leases: bigint[];
   /** Client ports of all members, those that are down included. */
@@ -84,7 +85,7 @@ export class KvClient {
   private sendOne(): Promise<boolean> {
     this.count += 1;
     this.shared.counts.calls += 1;
-    const { keyCount, history, leases } = this.shared;
+    const { keyCount, history, leases, hasLargeValues } = this.shared;
     const tag = `${this.name}-${this.count}`;
     const requestContext: RequestContext = {
       random: this.random,
@@ -92,6 +93,7 @@ export class KvClient {
       tag,
       revision: history.observedRevision,
       leases: leases.slice(-4),
+      hasLargeValues,
     };
     const draw = this.random.below(100);
     if (draw < 35) return this.put(requestContext);

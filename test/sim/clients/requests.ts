@@ -1,6 +1,7 @@
 /** Generates random requests for the simulated clients. Every write carries a unique tag. */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Compare_CompareResult as Result, Compare_CompareTarget as Target } from "../../../proto/gen/etcd/rpc.js";
+import { compressedBytesMin } from "../../../src/server/state/kv/compression.js";
 import type { RandomStream } from "../world/random.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text, "latin1");
@@ -18,6 +19,15 @@ export interface RequestContext {
   readonly revision: number;
   /** Leases that exist or once existed. */
   readonly leases: readonly bigint[];
+  /** Whether some values are large enough to be compressed. */
+  readonly hasLargeValues: boolean;
+}
+
+/** An upper bound on the size of a value. */
+export const valueBytesMax = compressedBytesMin + 100;
+
+function drawValue({ random, hasLargeValues }: RequestContext, tag: string): string {
+  return hasLargeValues && random.chance(0.4) ? tag.padEnd(valueBytesMax - random.below(110), ` ${tag}`) : tag;
 }
 
 export function drawKey({ random, keyCount }: Pick<RequestContext, "random" | "keyCount">): string {
@@ -33,7 +43,11 @@ export function drawPut(requestContext: RequestContext): rpc.PutRequest {
   const { random, leases, tag } = requestContext;
   const lease = leases.length > 0 && random.chance(0.15) ? random.pick(leases) : 0n;
   const ignoreLease = lease === 0n && random.chance(0.05);
-  return putRequest(drawKey(requestContext), tag, { lease, ignoreLease, prevKv: random.chance(0.3) });
+  return putRequest(drawKey(requestContext), drawValue(requestContext, tag), {
+    lease,
+    ignoreLease,
+    prevKv: random.chance(0.3),
+  });
 }
 
 /** Deletes one key, or sometimes a range. The tag is appended to the range end, where it matches no additional keys. */
@@ -124,7 +138,10 @@ function drawSteps(requestContext: RequestContext, keys: readonly string[], tag:
     const draw = random.below(10);
     if (at === 0 || draw < 4) {
       steps.push({
-        request: { $case: "requestPut", value: putRequest(key, `${tag}${at}`, { prevKv: random.chance(0.3) }) },
+        request: {
+          $case: "requestPut",
+          value: putRequest(key, drawValue(requestContext, `${tag}${at}`), { prevKv: random.chance(0.3) }),
+        },
       });
     } else if (draw < 7) {
       const value = { key: bytes(key), rangeEnd: none, prevKv: random.chance(0.5) };
@@ -144,7 +161,9 @@ function drawSteps(requestContext: RequestContext, keys: readonly string[], tag:
 }
 
 function innerTxn(requestContext: RequestContext, key: string, tag: string): rpc.TxnRequest {
-  const put: rpc.RequestOp = { request: { $case: "requestPut", value: putRequest(key, `${tag}i`) } };
+  const put: rpc.RequestOp = {
+    request: { $case: "requestPut", value: putRequest(key, drawValue(requestContext, `${tag}i`)) },
+  };
   const range: rpc.RequestOp = { request: { $case: "requestRange", value: rangeRequest(drawKey(requestContext)) } };
   return { compare: [drawCompare(requestContext)], success: [put, range], failure: [range] };
 }

@@ -25,7 +25,7 @@ export interface Running extends AssembledMember {
   readonly core: RaftCore;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly state: Pick<State, "commit">;
+  readonly state: Pick<State, "commit" | "file">;
 }
 
 export function assemble(member: SimMember, process: SimProcess, bootstrap: Bootstrap | undefined): Running {
@@ -189,11 +189,15 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
   };
 }
 
+/** Small steps let faults interrupt an inflation. */
+const inflatedBytesMax = 16 * 1024;
+
 /** Wraps the state to report applied entries to the checks, and to check the key index whenever it is rebuilt, merged or copied. */
 function instrumentState(member: SimMember, state: State): State {
   const { raft, history, tuning, world } = member.shared;
   const checks = new StateChecks(member, state);
   checks.keysMatch("after a start");
+  checks.countsSavedBytes(checks.path, "after a start");
   return {
     reader: state.reader,
     get file() {
@@ -222,7 +226,12 @@ function instrumentState(member: SimMember, state: State): State {
       checks.keysMatch("after a merge step");
       return keysLeft;
     },
-    inflateStep: (bytesMax) => state.inflateStep(bytesMax),
+    inflateStep: (bytesMax) => {
+      state.inflateStep(Math.min(bytesMax, inflatedBytesMax));
+      world.tally("inflation steps");
+      checks.keysMatch("after an inflation step");
+      checks.countsSavedBytes(checks.path, "after an inflation step");
+    },
     walFrames: () => state.walFrames(),
     makeDurable: () => {
       const index = state.makeDurable();
@@ -239,6 +248,7 @@ function instrumentState(member: SimMember, state: State): State {
     exportTo: (path) => {
       state.exportTo(path);
       checks.isMerged(path, "an exported copy");
+      checks.countsSavedBytes(path, "in an exported copy");
     },
     holdReadPoint: () => state.holdReadPoint(),
     openCopy: (file) => state.openCopy(file),

@@ -149,7 +149,8 @@ export class SimMember {
       const { replica, clock, logger } = parts;
       const { signal } = this.life;
       const peers = this.shared.network.createPeers(this.id, process);
-      const version = new ClusterVersion({ ...parts, ...versionOptions, peers });
+      const downgradeCheckMs = this.shared.tuning.hasDowngrades === true ? 500 : 0;
+      const version = new ClusterVersion({ ...parts, ...versionOptions, downgradeCheckMs, peers });
       version.start();
       signal.addEventListener("abort", () => version.stop());
       this.shared.onStart(this, parts, signal);
@@ -288,7 +289,7 @@ function asViolation(member: SimMember, error: unknown): Violation {
   return new Violation(kind, `${name(member.id)}: ${text}`);
 }
 
-const versionOptions = { memberVersion, bootstrapWaitMs: 5000, downgradeCheckMs: 0, onVersion: () => undefined };
+const versionOptions = { memberVersion, bootstrapWaitMs: 5000, onVersion: () => undefined };
 
 /** Authentication is disabled in the simulator, so no client has a password or a token. */
 const noAuthentication = {

@@ -48,6 +48,7 @@ export const faultKinds = [
   "lowDisk",
   "rollback",
   "renumber",
+  "downgrade",
 ] as const;
 
 export type FaultKind = (typeof faultKinds)[number];
@@ -184,6 +185,10 @@ export class Nemesis {
         return this.rollback();
       case "renumber":
         return renumber(this.cluster, this.random);
+      case "downgrade":
+        return this.options.operator.downgrade(
+          this.cluster.leader?.parts?.replica.state.downgradeTarget() === undefined,
+        );
     }
   }
 

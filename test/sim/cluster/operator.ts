@@ -1,5 +1,7 @@
-/** A simulated operator that changes the membership, transfers leadership, compacts and defragments. */
+/** A simulated operator that changes the membership, transfers leadership, compacts, defragments and downgrades. */
+import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { versionForClients } from "../../../src/base/versions.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import { name } from "../checks/raft-checks.js";
 import { type CallOptions, call, type Port, type Reply } from "../clients/call.js";
@@ -7,6 +9,9 @@ import type { RandomStream } from "../world/random.js";
 import type { World } from "../world/world.js";
 import { type SimCluster, toPeerUrl } from "./cluster.js";
 import type { SimMember } from "./member.js";
+
+/** The last cluster version without compression. */
+export const plainVersion = "3.8.0";
 
 /** Error messages that guarantee that the change was not proposed. */
 const refusals: readonly string[] = [
@@ -95,6 +100,17 @@ export class Operator {
   async defragment(member: SimMember): Promise<void> {
     await this.send("defrag", (_port, options) =>
       call(member.clientPort, options, (services, context) => services.maintenance.defragment({}, context)),
+    );
+  }
+
+  /** Enables or cancels a downgrade. No member is replaced, so the cluster version rises again after the cancellation. */
+  async downgrade(isEnabled: boolean): Promise<void> {
+    const request = {
+      action: isEnabled ? Action.ENABLE : Action.CANCEL,
+      version: versionForClients(plainVersion) ?? "",
+    };
+    await this.send(isEnabled ? "downgrade" : "upgrade", (port, options) =>
+      call(port, options, (services, context) => services.maintenance.downgrade(request, context)),
     );
   }
 

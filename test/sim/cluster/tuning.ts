@@ -26,6 +26,8 @@ export interface Tuning {
   readonly leaseCheckpoint: boolean;
   /** Whether the members run with auto-maintenance. Set by the run. */
   readonly hasAutoMaintenance?: boolean;
+  /** Whether the cluster version changes, and some values are compressed. Set by the run. */
+  readonly hasDowngrades?: boolean;
   /** Mean duration of a durable write (`syncMs`) and of applying a batch (`applyMs`), in ms. */
   readonly syncMs: number;
   readonly applyMs: number;

@@ -73,6 +73,8 @@ class SharedConnection {
   private readonly file: VirtualFile;
   private readonly path: string;
   private readonly pragmas = new Map<string, string | number>();
+  /** The file that the attached database is written to. */
+  private copyPath: string | undefined;
   open = true;
 
   constructor(file: VirtualFile, path: string) {
@@ -99,13 +101,24 @@ class SharedConnection {
 
   prepare(sql: string): unknown {
     if (sql === "COMMIT") return this.commit();
-    if (sql.startsWith("VACUUM INTO")) return { run: (path: string) => this.vacuumInto(path) };
+    if (sql === "ATTACH ? AS copy") return { run: (path: string) => this.attachCopy(path) };
     return this.connection.prepare(sql);
   }
 
-  exec(sql: string): void {
+  exec(sql: string): this {
+    if (sql === "DETACH copy") this.storeCopy();
     this.connection.exec(sql);
-    if (sql.includes("COMMIT")) this.committed();
+    if (sql.includes("COMMIT") && this.copyPath === undefined) this.committed();
+    return this;
+  }
+
+  unsafeMode(isOn: boolean): this {
+    this.connection.unsafeMode(isOn);
+    return this;
+  }
+
+  function(...args: Parameters<BetterSqlite3.Database["function"]>): void {
+    this.connection.function(...args);
   }
 
   pragma(source: string, options?: { simple?: boolean }): unknown {
@@ -155,14 +168,18 @@ class SharedConnection {
     }
   }
 
-  private vacuumInto(path: string): void {
+  private attachCopy(path: string): void {
     disk.beforeWrite(path);
-    const copy = openInMemory(this.connection.serialize());
-    copy.exec("VACUUM");
+    this.connection.exec("ATTACH ':memory:' AS copy");
+    this.copyPath = path;
+  }
+
+  private storeCopy(): void {
+    const path = this.copyPath ?? "";
+    this.copyPath = undefined;
     const target = fileAt(path) ?? createFileAt(path);
     target.former.push(target.bytes);
-    target.bytes = copy.serialize();
+    target.bytes = this.connection.serialize({ attached: "copy" });
     target.synced = false;
-    copy.close();
   }
 }

@@ -381,3 +381,7 @@ export function ftruncateSync(): never {
 export function ftruncate(): never {
   return ftruncateSync();
 }
+
+export function truncateSync(): never {
+  return ftruncateSync();
+}
