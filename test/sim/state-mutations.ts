@@ -11,6 +11,7 @@ export const stateMutations: readonly Mutation[] = [
     name: "compressed-after-downgrade",
     finds: ["cluster version"],
     seeds: 20,
+    finder: 3,
     minutes: 2,
     bug: "the leader appends a compressed command from a follower that has not applied the lower cluster version",
     only: ["downgrade", "delay"],
