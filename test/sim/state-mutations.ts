@@ -143,7 +143,7 @@ export const stateMutations: readonly Mutation[] = [
     minutes: 1,
     bug: "an exported copy has a lagging key index",
     only: ["defrag"],
-    patches: [{ file: connection, find: "copy.mergeInSteps(throttle);", replace: "" }],
+    patches: [{ file: connection, find: "finishStateFile(path, (copy) => {", replace: "void ((copy) => {" }],
   },
   {
     name: "close-unmerged",
