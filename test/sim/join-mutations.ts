@@ -59,7 +59,6 @@ export const joinMutations: readonly Mutation[] = [
   {
     ...scenario,
     name: "ticket-never-expires",
-    finder: 5,
     finds: ["liveness"],
     bug: "a newcomer that has stopped asking blocks the queue forever",
     patches: [{ file: admissions, find: "this.tickedMs - askedMs > ticketMs", replace: "false" }],

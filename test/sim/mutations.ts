@@ -115,7 +115,7 @@ export const mutations: readonly Mutation[] = [
     name: "read-before-first-commit",
     finds: ["stale read"],
     seeds: 120,
-    finder: 47,
+    finder: 4,
     minutes: 2,
     bug: "a new leader serves reads before it has committed an entry in its term (etcd 14258)",
     only: ["delay", "crashAll", "reorder", "loss"],

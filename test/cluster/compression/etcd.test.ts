@@ -1,9 +1,11 @@
 /** Compressed values give the same hash as in a real etcd, and survive a snapshot's restore in litecd and in etcd. */
 import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, it } from "vitest";
+import { Event, KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { restoreFlags, run } from "../../cli/utl/filled-member.js";
 import { etcdIn, litecd, Member } from "../../support/member.js";
 import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
@@ -25,7 +27,24 @@ async function writeHistory(member: Member): Promise<Values> {
   return values;
 }
 
-it("gives etcd's HashKV for compressed values, also in a restored and in a converted snapshot", {
+/** Returns a digest of the pairs in two ranges of all keys, and in a watch of the whole history with `prev_kv`. */
+function readHistory(member: Member): Promise<string> {
+  const all = { key: Buffer.of(0), rangeEnd: Buffer.of(0) };
+  return withClient(member, async (client) => {
+    const ranges = [await client.range(all), await client.range({ ...all, revision: 26n })];
+    const watch = client.watch();
+    watch.send({ requestUnion: { $case: "createRequest", value: { ...all, startRevision: 1n, prevKv: true } } });
+    const events: Event[] = [];
+    while (events.length < 27) events.push(...(await watch.next()).events);
+    watch.cancel();
+    const digest = createHash("sha256");
+    for (const kv of ranges.flatMap(({ kvs }) => kvs)) digest.update(KeyValue.encode(kv).finish());
+    for (const event of events) digest.update(Event.encode(event).finish());
+    return digest.digest("hex");
+  });
+}
+
+it("gives etcd's responses and HashKV for compressed values, also in a restored and in a converted snapshot", {
   timeout: 120_000,
 }, async () => {
   await using source = await Member.create(litecd, flags);
@@ -35,6 +54,7 @@ it("gives etcd's HashKV for compressed values, also in a restored and in a conve
   await expect.poll(() => compressedRows(source), polling).toBe(26);
   const hash = await hashKv(etcd);
   expect(await hashKv(source)).toBe(hash);
+  expect(await readHistory(source)).toBe(await readHistory(etcd));
 
   const [saved, converted] = [join(source.directory, "litecd.db"), join(source.directory, "etcd.db")];
   await run("snapshot", "save", saved, `--endpoints=${source.endpoint}`);

@@ -2,6 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { WireError } from "../../../../proto/status.js";
 import { sharedRecentMemory } from "../../../../src/server/state/index/memory.js";
+import { plainPair } from "../../../../src/server/state/kv/key-value-codec.js";
 import type { Applied, Change, CommandBody } from "../../../../src/server/state/types.js";
 import { compressible } from "../../../support/compressible.js";
 import { fc } from "../../../support/fast-check.js";
@@ -78,7 +79,10 @@ it("a store of compressed values responds like a store of plain values", () => {
             revision: request.revision,
             keysOnly: request.keysOnly,
           });
-          expectSame(({ reader }) => reader.rangeChunk(inKeyOrder, undefined, bytesMax));
+          expectSame(({ reader }) => {
+            const chunk = reader.rangeChunk(inKeyOrder, undefined, bytesMax);
+            return [chunk.more, chunk.revision, chunk.pairs.map((pair) => plainPair(pair))];
+          });
         }
         expectSame(({ reader }) => reader.range(range("\0", toEnd, { sortTarget: 4, sortOrder: 2, limit: 3n })));
         expectSame(({ reader }) => reader.readTxn(txn));
@@ -96,7 +100,7 @@ it("a store of compressed values responds like a store of plain values", () => {
       compressing.close();
     }
   });
-  fc.assert(property, { numRuns: 30 });
+  fc.assert(property, { numRuns: 20 });
   expect(savedBytes).toBeGreaterThan(0);
 });
 

@@ -3,6 +3,7 @@ import { describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../../proto/status.js";
 import type { StateOptions } from "../../../../src/server/state/file/open-state.js";
+import { plainPair } from "../../../../src/server/state/kv/key-value-codec.js";
 import { Scanner } from "../../../../src/server/state/kv/range-scan.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
 import { bytes, compare, del, failure, memberId, op, range, txn } from "../state-fixture.js";
@@ -37,7 +38,7 @@ describe.each<[string, (fixture: CompressingFixture) => void]>([
     const scans = [vi.spyOn(Scanner.prototype, "latest"), vi.spyOn(Scanner.prototype, "past")] as const;
     for (const revision of [0n, BigInt(keyCount + 1)]) {
       const { pairs, more } = reader.rangeChunk(range("k", "l", { revision }), undefined, bytesMax);
-      expect([pairs.map(({ length }) => length > mebibyte), more]).toEqual([[true, true, true], true]);
+      expect([pairs.map((pair) => plainPair(pair).length > mebibyte), more]).toEqual([[true, true, true], true]);
     }
     for (const scan of scans) {
       expect(scan.mock.results.map(({ value }) => (value as unknown[]).length)).toEqual([4]);
