@@ -1,10 +1,12 @@
 /** The Watch service: response formats, the stream's lifecycle, and slow or disconnected clients. */
+
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { toBytes } from "../../../src/http2/outgoing-bytes.js";
 import type { Encoded } from "../../../src/serving/grpc/handler-types.js";
 import { type ApiFixture, clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
 import {
@@ -225,7 +227,7 @@ it("a long message is encoded in chunks, once for all its watchers", async () =>
   );
   expect(first).toHaveLength(7);
   expect(first.slice(1).every((chunk, at) => chunk === second[at + 1])).toBe(true);
-  expect(WatchResponse.decode(Buffer.concat(first)).events.map(({ kv }) => text(kv?.key))).toEqual(keys);
+  expect(WatchResponse.decode(Buffer.concat(first.map(toBytes))).events.map(({ kv }) => text(kv?.key))).toEqual(keys);
 });
 
 it("large events are sent over several event-loop iterations, and a small event does not wait for them", async () => {

@@ -47,12 +47,15 @@ function setUp() {
 }
 
 describe("the group commit", () => {
-  it("runs at the next tick after any batch, and not while nothing is applied", () => {
+  it("runs 400 ms after the last batch, and not while nothing is applied", () => {
     const { upkeep, commits } = setUp();
     upkeep.tick(0);
     expect(commits).toHaveLength(0);
     upkeep.applied(noChange);
     upkeep.tick(100);
+    upkeep.tick(499);
+    expect(commits).toHaveLength(0);
+    upkeep.tick(500);
     expect(commits).toHaveLength(1);
     commits.pop()?.();
     upkeep.tick(minute);
@@ -60,13 +63,12 @@ describe("the group commit", () => {
   });
 
   it.each([
-    [1500, [0, 1500, 3000]],
-    [100, [0, 1000, 2000, 3000]],
-    [10, [0, 1000, 2000, 3000]],
+    [100, [5000, 10_100]],
+    [10, [5000, 10_010]],
   ])("after one write in each tick of %i ms runs at %j ms", (tickMs, expected) => {
     const { upkeep, commits } = setUp();
     const timesMs: number[] = [];
-    for (let nowMs = 0; nowMs < 4000; nowMs += tickMs) {
+    for (let nowMs = 0; nowMs < 12_000; nowMs += tickMs) {
       upkeep.applied(write);
       upkeep.tick(nowMs);
       if (commits.length > 0) timesMs.push(nowMs);
@@ -80,6 +82,7 @@ describe("the group commit", () => {
     for (const nowMs of [0, 1000]) {
       upkeep.applied(write);
       upkeep.tick(nowMs);
+      upkeep.tick(nowMs + 500);
     }
     expect(commits).toHaveLength(1);
     commits.pop()?.();

@@ -29,11 +29,11 @@ it("suspends SQLite's own checkpoints until the limit is lifted", () => {
   onTestFinished(() => store.close());
   const fileBytes = () => statSync(join(dir, "raft.db")).size;
   store.limitWal(mebibyte);
-  append(store, 2, checkpointBytes + mebibyte);
+  append(store, 2, checkpointBytes.max + mebibyte);
   expect(fileBytes()).toBeLessThan(mebibyte);
   store.limitWal(Number.POSITIVE_INFINITY);
   append(store, 3, 1);
-  expect(fileBytes()).toBeGreaterThan(checkpointBytes);
+  expect(fileBytes()).toBeGreaterThan(checkpointBytes.max);
 });
 
 it.skipIf(noSmallDisk !== undefined)("checks the free space on the disk of --wal-dir before a checkpoint", () => {

@@ -69,18 +69,18 @@ describe("the page size of raft.db", () => {
     for (const count of [0, 100, 200]) {
       const { store, database } = start();
       expect(store.initial.entries).toEqual(entries(1, count));
-      expect([database.pragma("page_size"), database.pragma("synchronous")]).toEqual([2048, 1]);
+      expect([database.pragma("page_size"), database.pragma("synchronous")]).toEqual([1024, 1]);
       store.write({ ...empty, entries: entries(count + 1, 100) });
       store.sync();
       store.close();
-      expect(storedPageBytes()).toBe(2048);
+      expect(storedPageBytes()).toBe(1024);
       expect(fs.readdirSync(dir).toSorted()).toEqual(["raft.db", "raft.sentinel"]);
     }
   });
 
   it("changes without releasing the directory lock", () => {
     stopWith(entries(1, 100));
-    expect(start().database.pragma("page_size")).toBe(2048);
+    expect(start().database.pragma("page_size")).toBe(1024);
     expect(() => openLogDatabase({ dir })).toThrow("is in use by another litecd process");
   });
 

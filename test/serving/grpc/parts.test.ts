@@ -1,4 +1,5 @@
 /** Unit tests for the small parts of the gRPC server: framing, headers, the method table, the ping guard and the request queue. */
+
 import { describe, expect, it } from "vitest";
 import { PutRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { percentEncode } from "../../../proto/percent-encoding.js";
@@ -13,6 +14,7 @@ import {
   parseTimeoutMs,
   writeFrameHeader,
 } from "../../../src/grpc/frames.js";
+import { toBytes } from "../../../src/http2/outgoing-bytes.js";
 import { methodTable } from "../../../src/server/grpc-methods.js";
 import { PingGuard } from "../../../src/serving/grpc/connection.js";
 import { RequestQueue } from "../../../src/serving/grpc/request-queue.js";
@@ -22,7 +24,7 @@ import { frame } from "./harness.js";
 describe("a response that was encoded in chunks", () => {
   it("is sent in one gRPC frame", () => {
     const chunks = ["one", "", "three"].map((text) => Buffer.from(text));
-    expect(Buffer.concat(frameChunks(chunks))).toEqual(frame(Buffer.from("onethree")));
+    expect(Buffer.concat(frameChunks(chunks).map(toBytes))).toEqual(frame(Buffer.from("onethree")));
   });
 
   it("is rejected if it exceeds the maximum message size", () => {

@@ -15,7 +15,7 @@ const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm:
 const keyAt = (n: number): string => `k${String(n).padStart(4, "0")}`;
 
 const merged = (response: RangeResponse | Encoded): RangeResponse =>
-  response instanceof Encoded ? RangeResponse.decode(Buffer.concat(response.chunks)) : response;
+  response instanceof Encoded ? RangeResponse.decode(Buffer.concat(response.produce())) : response;
 const encode = (response: RangeResponse): Buffer => Buffer.from(RangeResponse.encode(response).finish());
 
 describe("a range of many keys", () => {

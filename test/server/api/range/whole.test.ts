@@ -14,7 +14,7 @@ const keys = 10_100;
 const keyAt = (n: number): string => `k${String(n).padStart(5, "0")}`;
 
 const merged = (response: RangeResponse | Encoded): RangeResponse =>
-  response instanceof Encoded ? RangeResponse.decode(Buffer.concat(response.chunks)) : response;
+  response instanceof Encoded ? RangeResponse.decode(Buffer.concat(response.produce())) : response;
 
 /** Returns a member with many keys and a fake worker thread that reads after `whileWaiting` resolves. */
 async function openFilled({ whileWaiting = async () => undefined }: { whileWaiting?: () => Promise<unknown> } = {}) {
