@@ -11,7 +11,7 @@ export const quotaBytesDefault: number = 2 * 1024 ** 3;
  */
 const diskShare = 0.25;
 /** An empty database is this much larger than etcd's. The difference is not counted, so that a small quota holds as much as in etcd. */
-export const emptyTablesBytes = 32 * 1024;
+export const emptyTablesBytes = 40 * 1024;
 
 /** A NOSPACE alarm is cleared below this share of the quota. */
 export const clearShare = 0.9;
