@@ -29,7 +29,7 @@ function setUp(checkpointMost: CheckpointOptions["checkpointMost"] = (done) => d
 it("runs a separate checkpoint for a truncation that is requested during another checkpoint", () => {
   const { checkpoints, started } = setUp();
   const done = vi.fn();
-  checkpoints.changed(1000);
+  checkpoints.changed(16_000);
   checkpoints.truncate(done);
   started[0]?.complete();
   expect(started.map(({ part }) => part)).toEqual(["rest", "truncate"]);

@@ -176,6 +176,7 @@ it("physical compaction never passes the watermark, and finishes although writes
   let steps = 0;
   for (; fixture.state.compactStep(2); steps++) {
     expect(steps).toBeLessThan(50);
+    fixture.state.commit();
     const [[watermark, dangling, tail]] = fixture.rows(`SELECT v,
       (SELECT count(*) FROM cur WHERE id NOT IN (SELECT id FROM rev)),
       (SELECT count(DISTINCT id >> 20) FROM rev WHERE id >> 20 > v)
