@@ -41,8 +41,8 @@ export async function newMemberRows({ name, program }: Contender, keys: number, 
   });
 }
 
-function row(name: string, unit: Row["unit"], value: number): Row {
-  return { name, unit, samples: [[value]] };
+function row(name: string, unit: Row["unit"], sample: number): Row {
+  return { name, unit, samples: [[sample]] };
 }
 
 /** Adds a learner, so that the member cannot vote before it has the data. Resolves when it reaches the leader's applied index. */

@@ -13,8 +13,8 @@ import { onTargets, withServer } from "../on-targets.js";
 
 const digestBytes = 32;
 
-function sha256(bytes: Uint8Array): string {
-  return createHash("sha256").update(bytes).digest("hex");
+function sha256(data: Uint8Array): string {
+  return createHash("sha256").update(data).digest("hex");
 }
 
 onTargets("snapshot", (target) => {
