@@ -4,6 +4,7 @@ import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
 import type { LeaderNotes } from "../../backup/format/snapshot.js";
 import { memberVersion } from "../../base/versions.js";
+import { supportsCompression } from "../state/kv/compression.js";
 import type { LogPosition } from "./log-segments.js";
 import type { SafePoint } from "./progress.js";
 import { ReadBack } from "./read-back.js";
@@ -38,12 +39,16 @@ export class OpenChain {
   readonly #cancelUploads: () => void;
   /** The index that the backup must reach before the reported problems count as resolved. */
   #repairedAt = 0;
+  /** Entries up to this index may be compressed, even if no snapshot was stored while the cluster version allowed that. */
+  #compressedUntil: number;
 
   constructor(options: ShipperOptions, cancelUploads: () => void) {
     this.#options = options;
     this.#cancelUploads = cancelUploads;
     this.term = options.replica.status().term;
     this.schedule = new SnapshotSchedule(options.config, options.clock);
+    const { replica } = options;
+    this.#compressedUntil = replica.state.downgradeTarget() === undefined ? 0 : replica.status().appliedIndex;
   }
 
   get isLeader(): boolean {
@@ -65,7 +70,15 @@ export class OpenChain {
   /** After a downgrade, the older release can restore only from a snapshot in its format, which no compressed command follows. */
   get hasOtherVersion(): boolean {
     // Until a new or restored cluster has a version, its snapshots are in this release's format.
-    return (this.snapshotVersion ?? memberVersion) !== (this.#options.replica.state.clusterVersion() ?? memberVersion);
+    const version = this.#options.replica.state.clusterVersion() ?? memberVersion;
+    if ((this.snapshotVersion ?? memberVersion) !== version) return true;
+    return !supportsCompression(version) && (this.schedule.newest?.index ?? 0) < this.#compressedUntil;
+  }
+
+  /** Call regularly. */
+  observeVersion(): void {
+    const { replica } = this.#options;
+    if (supportsCompression(replica.state.clusterVersion())) this.#compressedUntil = replica.status().appliedIndex;
   }
 
   get hasUnshippedEntries(): boolean {

@@ -174,6 +174,7 @@ export class Shipper {
     if (chain.hasUnshippedEntries && (!isRunning || nowMs >= this.#nextSegmentMs || this.#hasLargeBacklog()))
       this.#segments.start((signal) => this.#shipSegment(signal));
     if (!chain.isLeader) return;
+    chain.observeVersion();
     const { isBackingOff } = this.#snapshots;
     // Starting a chain directly follows an inspection. The state is then not read while the store is down, nor for an outdated reason.
     if (chain.needsBase && isBackingOff) chain.abandon();

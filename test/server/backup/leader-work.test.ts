@@ -40,6 +40,7 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
       ...replica,
       state: {
         clusterVersion: () => undefined,
+        downgradeTarget: () => undefined,
         committedState: () => ({ revision: 1 }),
         timestamp: () => ({ kind: "none" }),
         ...replica.state,
@@ -584,4 +585,28 @@ it("tries a new chain's failed snapshot again when it stops", async () => {
   await expect.poll(() => shipper.isFailing).toBe(true);
   await shipper.finish(signal);
   expect(options.progress.safe).toMatchObject({ revision: 7 });
+});
+
+function isOutdated(chain: OpenChain, index: number) {
+  chain.snapshotVersion = "3.8.0";
+  chain.schedule.newest = { index } as OpenChain["schedule"]["newest"];
+  return chain.hasOtherVersion;
+}
+
+it("needs a snapshot after a downgrade, even if none was stored since the upgrade", async () => {
+  using backup = await BackupFixture.create();
+  let version = "3.8.0";
+  const { chain } = setUp(backup, { state: { clusterVersion: () => version } });
+  chain.observeVersion();
+  expect(isOutdated(chain, 5)).toBe(false);
+  version = "3.9.0";
+  chain.observeVersion();
+  version = "3.8.0";
+  expect([isOutdated(chain, 5), isOutdated(chain, 10)]).toEqual([true, false]);
+});
+
+it("needs a snapshot from a leader that was elected during a downgrade", async () => {
+  using backup = await BackupFixture.create();
+  const { chain } = setUp(backup, { state: { clusterVersion: () => "3.8.0", downgradeTarget: () => "3.8.0" } });
+  expect([isOutdated(chain, 5), isOutdated(chain, 9)]).toEqual([true, false]);
 });

@@ -38,6 +38,7 @@ async function setUp(backup: BackupFixture) {
       backupTimeline: () => timeline,
       committedState: () => writer.apply(),
       clusterVersion: () => undefined,
+      downgradeTarget: () => undefined,
       alarms: () => [],
       members: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
     },
