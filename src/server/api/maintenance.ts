@@ -253,7 +253,7 @@ async function validateDowngrade(deps: GuardedDependencies, text: string, { sign
   await deps.replica.maintenance.commitState();
   const obstacles = await deps.replica.downgradeObstacles();
   if (obstacles.length === 0) return target;
-  const advice = "compact or delete keys, or add space";
+  const advice = "compact or delete keys, add disk space, or raise --quota-backend-bytes";
   const message = `cannot downgrade: the older release stores values uncompressed, so ${obstacles.join(", and ")}; ${advice}`;
   throw new WireError({ code: Code.FAILED_PRECONDITION, message });
 }
