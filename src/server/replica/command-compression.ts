@@ -79,11 +79,14 @@ export class CommandCompression {
   ): Promise<CompressedValues | undefined> {
     const compressed: (Uint8Array | undefined)[] = [];
     for (const value of values) {
-      const deflate = (input: Uint8Array): Promise<Buffer> => promisify(deflateRaw)(input, deflateOptions(input));
       compressed.push(value && toCompressed(value, await this.pool.run(() => deflate(value), call.signal, call.owner)));
     }
     return unlessEmpty(compressed);
   }
+}
+
+function deflate(value: Uint8Array): Promise<Buffer> {
+  return promisify(deflateRaw)(value, deflateOptions(value));
 }
 
 function unlessEmpty(values: CompressedValues): CompressedValues | undefined {
