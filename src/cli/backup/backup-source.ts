@@ -13,7 +13,7 @@ import { type ObjectStore, StoreError } from "../../backup/store/types.js";
 import { errorMessage } from "../../base/error-values.js";
 import { parseList } from "../../base/go/pflag.js";
 import { reraiseSignal, signalSource, terminationSignals } from "../../base/signals.js";
-import type { BackupProgress, BackupRequest, ReachedPoint, StateReader } from "../../server/offline/index.js";
+import type { BackupProgress, BackupRequest, ReachedPoint, RestoredState } from "../../server/offline/index.js";
 import { identityVariable } from "../command-line/backup-flags.js";
 import { parseTime } from "../command-line/parse-time.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
@@ -169,7 +169,7 @@ export async function withBackupSource<T>(
  */
 export async function withRestoredState<T>(
   source: BackupSource & { readonly tempDir?: string | undefined },
-  work: (reader: StateReader, point: ReachedPoint) => Promise<T>,
+  work: (state: RestoredState) => Promise<T>,
 ): Promise<T> {
   using state = await withBackupSource(source, (request) =>
     withBackupProgress((tools, controls) =>
@@ -181,5 +181,5 @@ export async function withRestoredState<T>(
     "Choose another point, or inspect this one with 'litectl backup restore --allow-uncertain'",
   );
   await printWarnings(state.point);
-  return await work(state.reader, state.point);
+  return await work(state);
 }

@@ -1,5 +1,5 @@
 /** Reads the old keys for `revert --from-backup`. The backup's revisions identify only its own states, and never reach the cluster. */
-import { KeyValue as WirePair } from "../../../proto/gen/etcd/kv.js";
+import type { KeyValue as WirePair } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { fetchBackupState } from "../../admin/health/backup-status.js";
 import type { State } from "../../admin/keys/compare-and-swap.js";
@@ -13,7 +13,7 @@ import { mapConcurrently } from "../../base/async/map-concurrently.js";
 import { errorMessage } from "../../base/error-values.js";
 import { keyBytesAfter, prefixEnd } from "../../base/keys/keys.js";
 import { isEtcdError, type KeyValue } from "../../client/index.js";
-import type { StateReader } from "../../server/offline/index.js";
+import type { RestoredState } from "../../server/offline/index.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { writeError } from "../terminal/streams.js";
@@ -73,12 +73,13 @@ export async function withBackupKeys(
     }
     return id;
   });
-  await withRestoredState({ ...source, timeline, revisionFlag: "--to" }, async (reader, point) => {
+  await withRestoredState({ ...source, timeline, revisionFlag: "--to" }, async (restored) => {
+    const { point } = restored;
     await writeError(`Read ${describePoint(point)} from timeline ${timeline} of the backup.`);
     await work({
       revision: BigInt(point.revision),
-      one: () => readPage(reader, range).kvs[0],
-      pages: () => readPages(reader, range),
+      one: () => readPage(restored, range).kvs[0],
+      pages: () => readPages(restored, range),
     });
   });
 }
@@ -120,14 +121,14 @@ async function findOwnTimeline(session: Session, store: ObjectStore, clusterId: 
 /** A page also ends after a few megabytes. */
 const pageKeysMax = 1000n;
 
-function readPage(reader: StateReader, range: Range): { kvs: readonly KeyValue<Uint8Array>[]; more: boolean } {
-  const { pairs, more } = reader.rangeChunk(RangeRequest.fromPartial({ ...range, limit: pageKeysMax }));
-  return { kvs: pairs.map(decodePair), more };
+function readPage(restored: RestoredState, range: Range): { kvs: readonly KeyValue<Uint8Array>[]; more: boolean } {
+  const { kvs, more } = restored.readPage(RangeRequest.fromPartial({ ...range, limit: pageKeysMax }));
+  return { kvs: kvs.map(toClientPair), more };
 }
 
-async function* readPages(reader: StateReader, range: Range): Pages {
+async function* readPages(restored: RestoredState, range: Range): Pages {
   for (let { key } = range; ; ) {
-    const { kvs, more } = readPage(reader, { ...range, key });
+    const { kvs, more } = readPage(restored, { ...range, key });
     const last = kvs.at(-1);
     yield { kvs };
     if (!more || last === undefined) return;
@@ -135,8 +136,7 @@ async function* readPages(reader: StateReader, range: Range): Pages {
   }
 }
 
-function decodePair(encoded: Uint8Array): KeyValue<Uint8Array> {
-  const { key, value, createRevision, modRevision, version, lease } = WirePair.decode(encoded);
+function toClientPair({ key, value, createRevision, modRevision, version, lease }: WirePair): KeyValue<Uint8Array> {
   const keyBytes = Buffer.from(key);
   const pair = { key: keyBytes.toString(), keyBytes, value, createRevision, modRevision, version: Number(version) };
   return lease === 0n ? pair : { ...pair, lease };

@@ -5,10 +5,10 @@ export { boundNewSpace } from "../../runtime/v8-new-space.js";
 export type { Identity } from "../raft-log/types.js";
 export { createScratchDirectory } from "../sqlite/data-directory-files.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
-export type { StateReader } from "../state/types.js";
 export {
   openRestoredState,
   type RestoredBackup,
+  type RestoredState,
   restoreBackupToDirectory,
   restoreBackupToFile,
 } from "./backup/destinations.js";

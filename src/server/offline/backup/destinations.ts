@@ -3,6 +3,8 @@ import { createHash } from "node:crypto";
 import { lstatSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
+import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { isAgentTimeline } from "../../../backup/format/names.js";
 import { errorCode } from "../../../base/error-values.js";
 import { syncHandle } from "../../../base/files/disk-sync.js";
@@ -14,6 +16,7 @@ import { hasWal } from "../../sqlite/read-offline.js";
 import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
 import { openStateReader } from "../../state/file/open-reader.js";
 import { RevisionLimit, raiseRevision } from "../../state/file/restore.js";
+import { decodePair } from "../../state/kv/key-value-codec.js";
 import type { StateReader } from "../../state/types.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
@@ -78,6 +81,8 @@ export async function restoreBackupToFile(request: RestoreRequest, path: string)
 /** A restored state, for reading. The caller must dispose of it. */
 export interface RestoredState extends Disposable {
   readonly reader: StateReader;
+  /** Reads the start of a range, up to the request's limit or a few megabytes. */
+  readPage(request: RangeRequest): { readonly kvs: readonly KeyValue[]; readonly more: boolean };
   readonly point: ReachedPoint;
 }
 
@@ -97,7 +102,11 @@ export async function openRestoredState(request: BackupRequest, tempDir: string)
       handle.close();
       rmSync(dir, { recursive: true, force: true });
     };
-    return { reader: handle.reader, point, [Symbol.dispose]: dispose };
+    const readPage: RestoredState["readPage"] = (range) => {
+      const { pairs, more } = handle.reader.rangeChunk(range);
+      return { kvs: pairs.map(decodePair), more };
+    };
+    return { reader: handle.reader, readPage, point, [Symbol.dispose]: dispose };
   });
 }
 
