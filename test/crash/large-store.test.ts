@@ -6,10 +6,11 @@ import { expect, it } from "vitest";
 import { defaultLimits } from "../../src/server/state/index/memory.js";
 import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { readStoredState } from "../support/files/state-file.js";
+import { incompressible } from "../support/incompressible.js";
 import { litecd, Member } from "../support/member.js";
 import { SeededRandom } from "./plan.js";
 
-const megabyte = new Uint8Array(2 ** 20);
+const megabyte = incompressible(2 ** 20);
 /** In MiB. Fills the memtable, and a small part of the next one, so that the merge begins but does not finish. */
 const ballast = defaultLimits.pairBytesMax / 2 ** 20 + 2;
 /** Keys that are written before the ballast. */

@@ -8,7 +8,7 @@ import { createClient } from "../../../src/client/index.js";
 import { readStoredState, stateFilePath } from "../../support/files/state-file.js";
 import { litecd, Member } from "../../support/member.js";
 
-const guide = readFileSync(new URL("../../../docs/reference/cluster.md", import.meta.url), "utf8");
+const guide = readFileSync(new URL("../../../docs/reference/storage.md", import.meta.url), "utf8");
 const queries = Array.from(guide.matchAll(/^```sql\n(.*?)^```/gms), ([, sql]) => String(sql));
 
 /** Returns the query's rows as sorted `key=value@mod_revision`. */
