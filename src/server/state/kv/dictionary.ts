@@ -47,7 +47,7 @@ function conditions(...list: readonly string[]): string {
     .join("");
 }
 
-const json = `-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n-----BEGIN RSA PRIVATE KEY-----\n
+const json = `-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n-----BEGIN PUBLIC KEY-----\nMIIB\n
 {"id":"","url":"https://","version":"1.","host":"127.0.0.1","address":"","timeout":0,"enabled":true,"state":"running","role":"",
 "title":"","email":"","user":"","tags":[],"data":null,"config":{},"created_at":"20","updated_at":"20","createdAt":"T00:00:00.000Z"}
 "openAPIV3Schema":{"description":"The ","properties":{"items":{"type":"array"},"format":"int32","type":"integer"},"type":"boolean"},

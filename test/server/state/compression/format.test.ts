@@ -103,7 +103,7 @@ describe("a damaged value is reported as corrupt:", () => {
 describe("dictionary 1", () => {
   it("never changes", () => {
     expect(createHash("sha256").update(dictionary).digest("hex")).toBe(
-      "ddd471cb81f5701262ea5673451b031345ad59dea470b4cd36de7f8c75d5a0ef",
+      "2ff23ae7a08e69975b82df9bfa9ef24485d6976ce8113ebf54afca323b1783af",
     );
   });
 
