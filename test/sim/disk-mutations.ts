@@ -39,6 +39,7 @@ export const diskMutations: readonly Mutation[] = [
     name: "name-not-synced",
     finds: ["failure", "invariant"],
     seeds: 60,
+    finder: 2,
     minutes: 2,
     bug: "the state file pointer refers to a file whose directory entry was never synced",
     only: ["defrag", "power", "cutWrite"],

@@ -9,7 +9,6 @@ export const joinMutations: readonly Mutation[] = [
   {
     ...scenario,
     name: "replaces-a-live-member",
-    finder: 8,
     finds: ["removal"],
     bug: "a newcomer replaces a member with the same name that is still responding",
     patches: [{ file: rules, find: "if (isConnected) return false;", replace: "if (isConnected) return true;" }],
@@ -25,7 +24,6 @@ export const joinMutations: readonly Mutation[] = [
   {
     ...scenario,
     name: "replaces-without-a-slot",
-    finder: 5,
     finds: ["removal"],
     bug: "a wiped voter is removed while another learner keeps its successor out",
     patches: [{ file: rules, find: "if (former?.learner === true)", replace: "if (former !== undefined)" }],
@@ -33,7 +31,6 @@ export const joinMutations: readonly Mutation[] = [
   {
     ...scenario,
     name: "replaces-without-a-quorum",
-    finder: 5,
     finds: ["admission quorum"],
     bug: "a leader that is cut off from the other voters proposes membership changes",
     patches: [
