@@ -309,6 +309,8 @@ export class CommandMachine {
         setTrust(this.#parts, body.value);
         return emptyOutcome;
       case "timeMark":
+        // The first mark records when the cluster was created, which the peer handshake reads.
+        this.#mayDeferCommit &&= counters.revision > 1;
         times.mark(store, counters, Number(body.value.seconds), span);
         return emptyOutcome;
       case "auth":

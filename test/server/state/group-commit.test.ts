@@ -98,6 +98,13 @@ describe("a batch", () => {
     expect(isCommitted()).toBe(true);
   });
 
+  it("with the cluster's first time mark is committed at once, so that the peer handshake knows the creation time", () => {
+    const { fixture, reader } = setUp();
+    fixture.apply({ $case: "clusterVersionSet", value: { version: "3.9.0" } });
+    fixture.apply({ $case: "timeMark", value: { seconds: 1_800_000_000n } });
+    expect(reader.createdMs()).toBe(1_800_000_000_000);
+  });
+
   it("with a membership change is committed at once", () => {
     const { fixture, reader } = setUp();
     const value = { id: 5n, peerUrls: ["http://b:1"], learner: true };
