@@ -321,9 +321,9 @@ export const mutations: readonly Mutation[] = [
     name: "vote-for-shorter-log",
     finds: ["leader completeness", "invariant"],
     seeds: 25,
-    finder: 19,
+    finder: 6,
     minutes: 2,
-    only: ["crashAll", "island", "delay"],
+    only: ["crashAll", "delay", "reorder", "loss"],
     bug: "a member votes for a candidate whose log is behind its own (thesis 3.6.1)",
     patches: [
       {
