@@ -84,7 +84,7 @@ export interface Command {
 export interface CompressedValues {
   /**
    * One item for each put of the command, in the order of their encoding. An item is empty if its put has a plain value. Otherwise the put's
-   * value is empty, and the item has the dictionary's number (1 byte), the original length (4 bytes, little-endian) and raw deflate data.
+   * value is empty, and the item is the compressed value, in the form that docs/reference/storage.md describes.
    */
   values: Uint8Array[];
 }

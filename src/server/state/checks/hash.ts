@@ -7,11 +7,12 @@ import { crc32 } from "../../sqlite/checksum.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { StateSource } from "../file/state-tables.js";
 import { allKeys } from "../index/view.js";
+import { crc32c } from "../kv/crc32c.js";
 import { etcdName, etcdValue } from "../kv/etcd-entries.js";
+import { plainPairCrc32c } from "../kv/key-value-codec.js";
 import type { ReadableRevisions } from "../kv/range.js";
 import { revisionId, type StoredRevision } from "../kv/revision-table.js";
 import type { Compaction, HashResult, StateMark } from "../types.js";
-import { crc32c } from "./crc32c.js";
 
 /**
  * Computes etcd's HashKV at revision `requested` (0 means the latest revision). The hash covers the changes up to that revision that can
@@ -62,7 +63,7 @@ function hasNoKeysBefore({ tables: { scanner } }: StateSource, bound: bigint): b
 }
 
 function hashChange(change: StoredRevision, hash: number): number {
-  return crc32c(etcdValue(change), crc32c(etcdName(change), hash));
+  return plainPairCrc32c(etcdValue(change), crc32c(etcdName(change), hash));
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
- * Compression of single values. A compressed value consists of the dictionary's number (1 byte), the original length (4 bytes, little-endian)
- * and a raw deflate stream. It has this form in the log and in the state, and can be inflated without any other row.
+ * Compression of single values. A compressed value consists of the dictionary's number and a flag (1 byte), the original length, a raw deflate
+ * stream and, if the flag is set, the original's CRC-32C. The two numbers have 4 bytes, little-endian. A value has this form in the log and in
+ * the state, and can be inflated without any other row.
  *
  * Runtimes compress differently, so compressed bytes may be compared or hashed only if they come from the same log entry.
  */
@@ -9,10 +10,12 @@ import { deflateRawSync, inflateRawSync, type ZlibOptions } from "node:zlib";
 import { errorCode } from "../../../base/error-values.js";
 import { compareVersions } from "../../../base/versions.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
+import { combineCrc32c, crc32c } from "./crc32c.js";
 import { dictionary } from "./dictionary.js";
 
 export const dictionaryNumber = 1;
-const headerBytes = 5;
+const crcFlag = 0x80;
+const [headerBytes, crcBytes] = [5, 4];
 
 /** Compressing a smaller value would cost about as much time as the rest of its put, and save little. */
 export const compressedBytesMin = 512;
@@ -52,30 +55,43 @@ export function deflateOptions({ length }: Uint8Array): ZlibOptions {
 
 /** Completes the result of deflating `value`. Returns undefined if too little is saved. */
 export function toCompressed(value: Uint8Array, deflated: Uint8Array): Uint8Array | undefined {
-  if (headerBytes + deflated.length > ratioMax * value.length) return undefined;
-  const compressed = Buffer.allocUnsafe(headerBytes + deflated.length);
-  compressed[0] = dictionaryNumber;
+  const end = headerBytes + deflated.length;
+  if (end + crcBytes > ratioMax * value.length) return undefined;
+  const compressed = Buffer.allocUnsafe(end + crcBytes);
+  compressed[0] = crcFlag | dictionaryNumber;
   compressed.writeUInt32LE(value.length, 1);
   compressed.set(deflated, headerBytes);
+  compressed.writeUInt32LE(crc32c(value), end);
   return compressed;
 }
 
 /** Returns the original length of the compressed value that starts at `at`. */
 export function originalBytes(bytes: Uint8Array, at = 0): number {
-  let length = 0;
-  for (let place = at + headerBytes - 1; place > at; place--) length = length * 256 + (bytes[place] ?? 0);
-  return length;
+  return readUint32(bytes, at + 1);
+}
+
+function readUint32(bytes: Uint8Array, at: number): number {
+  let number = 0;
+  for (let place = at + 3; place >= at; place--) number = number * 256 + (bytes[place] ?? 0);
+  return number;
+}
+
+/** Continues a CRC-32C with the original value. Every compaction computes a HashKV, which would otherwise inflate the whole store. */
+export function originalCrc32c(compressed: Uint8Array, previous: number): number {
+  if (compressed[0] !== (crcFlag | dictionaryNumber)) return crc32c(inflate(compressed), previous);
+  return combineCrc32c(previous, readUint32(compressed, compressed.length - crcBytes), originalBytes(compressed));
 }
 
 /** Never produces more than the recorded length. Throws StorageFailure `corrupt`. */
 export function inflate(compressed: Uint8Array): Uint8Array {
   const length = originalBytes(compressed);
+  const form = compressed[0] ?? 0;
   let cause: unknown;
   try {
     // With a spare byte, zlib needs no second buffer to find the end.
     const options = { dictionary, chunkSize: length + 1, maxOutputLength: length };
-    const value = inflateRawSync(compressed.subarray(headerBytes), options);
-    if (compressed[0] === dictionaryNumber && value.length === length) return value;
+    const value = inflateRawSync(compressed.subarray(headerBytes, form & crcFlag ? -crcBytes : undefined), options);
+    if ((form & ~crcFlag) === dictionaryNumber && value.length === length) return value;
   } catch (error) {
     // Lack of memory says nothing about the data.
     if (!/^(Z_(?!MEM)|ERR_BUFFER_TOO_LARGE|ERR_OUT_OF_RANGE)/.test(errorCode(error))) throw error;

@@ -16,9 +16,9 @@ export function etcdName({ id, deleted }: StoredRevision): Uint8Array {
   return deleted ? tombstoneName : putName;
 }
 
-/** etcd stores only the key in a tombstone. */
+/** etcd stores only the key in a tombstone. The value is still compressed. */
 export function etcdValue({ deleted, kv }: StoredRevision): Uint8Array {
-  return deleted ? kv.subarray(0, keyFieldBytes(kv)) : plainPair(kv);
+  return deleted ? kv.subarray(0, keyFieldBytes(kv)) : kv;
 }
 
 /** Visits the changes that remain once compaction has finished, oldest first. A watch from the compact revision needs all of its changes. */
@@ -30,5 +30,5 @@ export function forEachEtcdEntry(
   const first = revisionId(Math.max(compactRevision, 0), 0);
   const older = scanner.pastChanges(revisionId(compactRevision + 1, 0), first);
   for (const changes of [older, revisions.between(first, revisionId(revision + 1, 0))])
-    for (const change of changes) visit(etcdName(change), etcdValue(change));
+    for (const change of changes) visit(etcdName(change), plainPair(etcdValue(change)));
 }

@@ -6,7 +6,8 @@
  */
 import { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { varintBytes, writeNumberField, writeVarint } from "../../../base/varint.js";
-import { compress, inflate, originalBytes } from "./compression.js";
+import { compress, inflate, originalBytes, originalCrc32c } from "./compression.js";
+import { crc32c } from "./crc32c.js";
 
 export const noBytes = new Uint8Array(0);
 
@@ -118,21 +119,39 @@ export function plainPair(kv: Uint8Array): Uint8Array {
 
 /** Copies {@link plainPair} into `target`. */
 export function writePlainPair(target: Uint8Array, start: number, kv: Uint8Array): void {
+  if (!isCompressed(kv)) return target.set(kv, start);
+  const { end, compressed, rest } = writeUpToValue(target, start, kv);
+  const value = inflate(compressed);
+  target.set(value, end);
+  target.set(rest, end + value.length);
+}
+
+/** Continues a CRC-32C with {@link plainPair}. */
+export function plainPairCrc32c(kv: Uint8Array, previous: number): number {
+  if (!isCompressed(kv)) return crc32c(kv, previous);
+  const head = Buffer.allocUnsafe(keyFieldBytes(kv) + overheadBytesMax);
+  const { end, compressed, rest } = writeUpToValue(head, 0, kv);
+  return crc32c(rest, originalCrc32c(compressed, crc32c(head.subarray(0, end), previous)));
+}
+
+/** Writes the bytes that precede a compressed value in the plain pair. Returns their end, the value, and the bytes that follow it. */
+function writeUpToValue(
+  target: Uint8Array,
+  start: number,
+  kv: Uint8Array,
+): { end: number; compressed: Uint8Array; rest: Uint8Array } {
   const keyEnd = keyFieldBytes(kv);
-  if (kv[keyEnd] !== compressedTag) return target.set(kv, start);
-  const numbersStart = readVarint(kv, keyEnd + 1) + varintEnd;
-  const value = inflate(kv.subarray(varintEnd, numbersStart));
+  let from = readVarint(kv, keyEnd + 1) + varintEnd;
+  const compressed = kv.subarray(varintEnd, from);
   target.set(kv.subarray(0, keyEnd), start);
-  let [from, at] = [numbersStart, start + keyEnd];
+  let at = start + keyEnd;
   // The revisions and the version precede the value, and the lease follows it.
   while (from < kv.length && kv[from] !== 0x30) {
     readVarint(kv, from + 1);
     while (from < Math.min(varintEnd, kv.length)) target[at++] = kv[from++] ?? 0;
   }
-  target[at] = 0x2a;
-  at = writeVarint(target, at + 1, value.length);
-  target.set(value, at);
-  target.set(kv.subarray(from), at + value.length);
+  const end = writeNumberField(target, at, 0x2a, originalBytes(compressed));
+  return { end, compressed, rest: from < kv.length ? kv.subarray(from) : noBytes };
 }
 
 /** Returns the length of {@link plainPair} without inflating. Limits on memory must count this size. */

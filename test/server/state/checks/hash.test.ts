@@ -1,7 +1,7 @@
 /** Tests of the hashes: known values, and what they depend on. real-etcd.test.ts compares them with etcd's. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../../proto/status.js";
-import { crc32c } from "../../../../src/server/state/checks/crc32c.js";
+import { combineCrc32c, crc32c } from "../../../../src/server/state/kv/crc32c.js";
 import { StateFixture } from "../state-fixture.js";
 
 let fixture: StateFixture;
@@ -29,6 +29,15 @@ describe("CRC-32C", () => {
       expect(crc32c(bytes.subarray(0, length))).toBe(expected);
     }
   });
+
+  it.each([0, 1, 7, 512, 4095, 65_537, 3_000_001])(
+    "is combined from the CRCs of two parts, the second of %i bytes",
+    (length) => {
+      const first = crc32c(Buffer.from("first"));
+      const second = Buffer.alloc(length, "second");
+      expect(combineCrc32c(first, crc32c(second), length)).toBe(crc32c(second, first));
+    },
+  );
 
   it("can be computed incrementally", () => {
     expect(crc32c(Buffer.from("56789"), crc32c(Buffer.from("1234")))).toBe(0xe3069283);

@@ -17,8 +17,10 @@ import {
   inflate,
   mayCompress,
   originalBytes,
+  originalCrc32c,
   supportsCompression,
 } from "../../../../src/server/state/kv/compression.js";
+import { crc32c } from "../../../../src/server/state/kv/crc32c.js";
 import { dictionary } from "../../../../src/server/state/kv/dictionary.js";
 import {
   compressedPair,
@@ -26,6 +28,7 @@ import {
   isCompressed,
   plainPair,
   plainPairBytes,
+  plainPairCrc32c,
 } from "../../../../src/server/state/kv/key-value-codec.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
 import { compressedValues, compressible } from "../../../support/compressible.js";
@@ -55,6 +58,12 @@ describe("a value", () => {
         expectSameBytes(inflate(compressed(value)), value);
       }),
     );
+  });
+
+  it("gives the CRC of its original without being inflated", () => {
+    const value = bytes(compressible("crc"));
+    const stored = compressed(value);
+    expect(originalCrc32c(stored.fill(0xff, 5, stored.length - 4), 77)).toBe(crc32c(value, 77));
   });
 
   it("stays plain if it is small", () => {
@@ -107,10 +116,13 @@ describe("dictionary 1", () => {
     );
   });
 
-  it("inflates a value that an earlier build compressed", () => {
-    const stored = "AYAEAABDW/+FvPQrID8Fbc0XvKxQslJCMhe28BF1tRpoBWVt7aj5qbmj4QMdihxNP6P5Cz4RCykfAA==";
+  it.each([
+    ["without", "AYAEAABDW/+FvPQrID8Fbc0XvKxQslJCMhe28BF1tRpoBWVt7aj5qbmj4QMdihxNP6P5Cz4RCykfAA=="],
+    ["with", "gYAEAABDW/+FvPQLWFUo6aCsp4KXFUpWSkjmKmFdrQZaQVlbO2r+qPmj5o+aj8t8AJ87TFY="],
+  ])("inflates and hashes a value that an earlier build stored %s its CRC", (_, stored) => {
     const original = '{"apiVersion":"v1","kind":"Pod","metadata":{"namespace":"kube-system","creationTimestamp":null}}';
     expect(text(inflate(Buffer.from(stored, "base64")))).toBe(original.repeat(12));
+    expect(originalCrc32c(Buffer.from(stored, "base64"), 77)).toBe(crc32c(bytes(original.repeat(12)), 77));
   });
 });
 
@@ -133,6 +145,7 @@ describe("a stored pair", () => {
       expect([isCompressed(plain), isCompressed(stored)]).toEqual([false, true]);
       expect([plainPairBytes(plain), plainPairBytes(stored)]).toEqual([plain.length, plain.length]);
       expectSameBytes(plainPair(stored), plain);
+      expect(plainPairCrc32c(stored, 77)).toBe(crc32c(plain, 77));
       expectSameBytes(decodeKey(stored), kv.key);
       expectSameBytes(compressedPair(stored), stored);
     });

@@ -35,3 +35,24 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
   for (; at < bytes.length; at++) crc = (crc >>> 8) ^ (table[(crc ^ (bytes[at] as number)) & 0xff] as number);
   return ~crc >>> 0;
 }
+
+/** Multiplies two polynomials modulo the CRC's polynomial. The highest bit is the coefficient of x^0. */
+function multiply(a: number, b: number): number {
+  let product = 0;
+  for (let rest = a | 0, term = b | 0; rest !== 0; rest <<= 1) {
+    product ^= term & (rest >> 31);
+    term = (term >>> 1) ^ (polynomial & -(term & 1));
+  }
+  return product;
+}
+
+/** Entry `n` is x^(8 * 2^n). Multiplying a CRC by it has the effect of 2^n more bytes. */
+const shifts = new Int32Array(32).fill(1 << 23);
+for (let n = 1; n < shifts.length; n++) shifts[n] = multiply(shifts[n - 1] ?? 0, shifts[n - 1] ?? 0);
+
+/** Returns the CRC-32C of two parts from the CRC of each. */
+export function combineCrc32c(first: number, second: number, secondBytes: number): number {
+  let crc = first;
+  for (let n = 0, rest = secondBytes; rest !== 0; n++, rest >>>= 1) if (rest & 1) crc = multiply(crc, shifts[n] ?? 0);
+  return (crc ^ second) >>> 0;
+}
