@@ -15,7 +15,7 @@ export const stateMutations: readonly Mutation[] = [
     minutes: 2,
     bug: "the leader appends a compressed command from a follower that has not applied the lower cluster version",
     only: ["downgrade", "delay"],
-    patches: [{ file: compression, find: "&& !this.isAllowed() ?", replace: "&& false ?" }],
+    patches: [{ file: compression, find: "this.isAllowed() || !", replace: "true || !" }],
   },
   {
     name: "merge-skips-key",

@@ -19,6 +19,8 @@ interface CommandCompressionOptions {
   readonly state: Pick<StateReader, "clusterVersion">;
   /** Whether this member has proposed a cluster version that is not applied yet. */
   readonly isVersionPending: () => boolean;
+  /** Beyond this size of the values that wait for the pool, further ones stay plain and wait in the bounded queue of the proposals. */
+  readonly heldBytesMax: number;
 }
 
 /** More than this would block the main thread for over a millisecond, and is compressed on the runtime's thread pool. */
@@ -30,47 +32,61 @@ export class CommandCompression {
   private readonly pool = new Mutex();
   /** For each connection with a write that waits for the pool: settles when its latest write has been submitted. */
   private readonly tails = new Map<string | undefined, Promise<unknown>>();
+  private pooledBytes = 0;
+  /** The term in which the cluster version was found to allow compression. */
+  private allowedTerm: number | undefined;
 
   constructor(options: CommandCompressionOptions) {
     this.options = options;
   }
 
   /** Calls `submit` with a command's compressed values, if it has any. The commands of one connection are submitted in order. */
-  async prepare<Result>(
+  prepare<Result>(
     body: CommandBody,
     call: Partial<ProposeOptions>,
     submit: (values?: CompressedValues) => Promise<Result>,
   ): Promise<Result> {
     const values = listPuts(body).map(({ value }) => (mayCompress(value) ? value : undefined));
     const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 0);
-    const compresses = bytes > 0 && this.isAllowed();
+    const fits = bytes <= blockingBytesMax || this.pooledBytes < this.options.heldBytesMax;
+    const compresses = bytes > 0 && fits && this.isAllowed();
     const earlier = this.tails.size === 0 ? undefined : this.tails.get(call.owner?.connection);
     const now = (): CompressedValues | undefined =>
       compresses ? unlessEmpty(values.map((value) => value && compress(value))) : undefined;
     const isLarge = compresses && bytes > blockingBytesMax;
     if (!isLarge && earlier === undefined) return submit(now());
     const connection = call.owner?.connection;
+    if (isLarge) this.pooledBytes += bytes;
     // The result is wrapped, so that the next write waits only for the submission.
     const submitted = (async () => {
       await earlier;
       return { result: submit(isLarge ? await this.compressInPool(values, call) : now()) };
     })();
     const tail = Promise.allSettled([submitted]).then(() => {
+      if (isLarge) this.pooledBytes -= bytes;
       if (this.tails.get(connection) === tail) this.tails.delete(connection);
     });
     this.tails.set(connection, tail);
-    return (await submitted).result;
+    return submitted.then(({ result }) => result);
   }
 
   /** Returns a command in a form that may be proposed or appended now. */
   admitted(data: Uint8Array): Uint8Array {
-    return hasCompressedValues(data) && !this.isAllowed() ? inflateCommand(data) : data;
+    return this.isAllowed() || !hasCompressedValues(data) ? data : inflateCommand(data);
+  }
+
+  /** Must be called when this member has proposed a cluster version. A follower notices a downgrade through regular calls. */
+  checkVersion(): void {
+    this.allowedTerm = undefined;
+    this.isAllowed();
   }
 
   private isAllowed(): boolean {
     const { core, state, isVersionPending } = this.options;
+    if (this.allowedTerm === core.term) return true;
     const isCurrent = core.termAt(core.appliedIndex) === core.term;
-    return isCurrent && !isVersionPending() && supportsCompression(state.clusterVersion());
+    if (isCurrent && !isVersionPending() && supportsCompression(state.clusterVersion())) this.allowedTerm = core.term;
+    return this.allowedTerm === core.term;
   }
 
   private async compressInPool(

@@ -92,6 +92,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     core,
     state: reader,
     isVersionPending: () => timeMarks.isVersionPending,
+    heldBytesMax,
   });
   const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
   const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });

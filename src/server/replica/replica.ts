@@ -287,7 +287,10 @@ export class LocalReplica implements Replica {
     bytes ??= data.length;
     // The trust document is not a client's request, and has its own limits.
     if (bytes > requestBytesMax && body.$case !== "trustSet") throw new WireError(status.RequestTooLarge);
-    if (body.$case === "clusterVersionSet") this.components.timeMarks.versionProposed(sequence);
+    if (body.$case === "clusterVersionSet") {
+      this.components.timeMarks.versionProposed(sequence);
+      this.components.compression.checkVersion();
+    }
     const submission = { data, bytes, where, options, startedMs: this.options.clock.monotonicMs() };
     return proposals.submit(sequence, submission, this.hasLeader());
   }
@@ -479,6 +482,7 @@ export class LocalReplica implements Replica {
     if (nowMs - this.lastScanMs >= leaseScanIntervalMs) {
       this.lastScanMs = nowMs;
       leases.scan();
+      this.components.compression.checkVersion();
     }
     this.space.tick(nowMs);
     if (leases.primary) divergence.tick(nowMs);

@@ -1,6 +1,7 @@
 /** When a replica compresses a write, and which limits and guarantees hold for compressed writes. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { status } from "../../../proto/status.js";
+import { CommandCompression } from "../../../src/server/replica/command-compression.js";
 import { decodeCommand, encodeCommand, hasCompressedValues } from "../../../src/server/state/command-codec.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { compressible } from "../../support/compressible.js";
@@ -101,6 +102,15 @@ describe("compression", () => {
     expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain"]);
   });
 
+  it("is given up by a follower soon after a downgrade", async () => {
+    const { cluster, leader, follower } = await startCluster(versions.compressing);
+    await cluster.put(follower.id, "k", compressible("k"));
+    await cluster.settle(setVersion(leader, versions.plain));
+    await cluster.run(1000);
+    await cluster.put(follower.id, "k", compressible("k"));
+    expect(forwardedForms(cluster).slice(-2)).toEqual([true, false]);
+  });
+
   it("is skipped by a follower that has applied nothing of the term, whose leader may run the older release", async () => {
     const { cluster, leader, follower } = await startCluster(versions.compressing);
     const resume = applySlowly(follower);
@@ -159,6 +169,19 @@ describe("while a large value is compressed on the thread pool", () => {
     const outcomes = await cluster.settle(done);
     expect(outcomes.map((outcome) => outcome.status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
     expect(logged(leader)).toEqual(["3.9.0", "plain", "compressed"]);
+  });
+
+  it("values beyond the limit of held bytes stay plain, until the pool has caught up", async () => {
+    const compression = new CommandCompression({
+      core: { term: 2, termAt: () => 2, appliedIndex: 5 },
+      state: { clusterVersion: () => versions.compressing },
+      isVersionPending: () => false,
+      heldBytesMax: 2 * pooledBytes,
+    });
+    const isCompressed = (connection: string) =>
+      compression.prepare(large, from(connection), (values) => Promise.resolve(values !== undefined));
+    expect(await Promise.all(["a", "b", "c", "a"].map(isCompressed))).toEqual([true, true, false, false]);
+    expect(await isCompressed("a")).toBe(true);
   });
 
   it("a cancelled write does not let later writes overtake earlier ones", async () => {
