@@ -19,6 +19,9 @@ import { decodeCommand } from "../state/command-codec.js";
 import { WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
+/** A batch this short shows a low write rate. Building its watch events first would add a tenth to the writer's latency. */
+const quietBatchMax = 4;
+
 const mebibyte = 1024 * 1024;
 /** Minimum interval between ticks of the watch hub, since each tick scans every watch stream. */
 const watchTickMsMin = 10;
@@ -125,7 +128,7 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
   const replica = new LocalReplica({
     ...deps,
     onApplied: (batch) => {
-      hub.onApplied(batch);
+      hub.onApplied(batch, batch.length <= quietBatchMax);
       endWatchesIfMoved();
       deps.onApplied?.(batch);
     },

@@ -115,8 +115,9 @@ export class WatchHub {
     return stream;
   }
 
-  /** Must be called exactly once for every applied batch, in order. */
-  onApplied(batch: readonly Applied[]): void {
+  /** Must be called exactly once for every applied batch, in order. With `respondsFirst`, a waiting writer gets its response before the events. */
+  onApplied(batch: readonly Applied[], respondsFirst = false): void {
+    if (respondsFirst && this.host.index.size > 0) this.deliveries.postpone();
     this.deliveries.refill();
     this.sends.refill();
     // Revoke first, because the batch may have changes that follow a revocation.

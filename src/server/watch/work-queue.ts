@@ -76,6 +76,13 @@ export class WorkQueue implements Budget {
     if (!this.isActive) this.runSlice();
   }
 
+  /** Makes the jobs that are added now wait for a scheduled slice. */
+  postpone(): void {
+    if (this.isActive) return;
+    this.isActive = true;
+    this.scheduleSlice();
+  }
+
   /** Ends a job, and runs its `finally` blocks. A job that removes itself must then return. */
   remove(job: Work): void {
     if (this.jobs.delete(job) && job !== this.running) job.return();

@@ -218,3 +218,16 @@ it("the hub schedules its next tick for when the earliest progress notification 
   fixture.open();
   expect([1000, 1333, 1777].map((nowMs) => fixture.hub.tick(nowMs))).toEqual([1333, 1777, 2333]);
 });
+
+it("postpones events to a slice if the writers get their responses first, and keeps their order", () => {
+  const fixture = new HubFixture();
+  const stream = fixture.open();
+  stream.create(watching("k"));
+  takeAll(stream);
+  fixture.hub.onApplied([fixture.store.apply(put("k"))], true);
+  fixture.write(put("k"));
+  expect(takeAll(stream)).toEqual([]);
+  fixture.settle();
+  const revisions = takeAll(stream).flatMap((message) => (message.kind === "events" ? message.events : []));
+  expect(revisions.map(({ kv }) => kv?.modRevision)).toEqual([2n, 3n]);
+});
