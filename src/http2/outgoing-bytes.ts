@@ -1,7 +1,21 @@
 /** Data to send, which may be produced only when the peer is ready for it. Producing one part then overlaps with sending the previous one. */
 
-export type OutgoingBytes = Uint8Array | { readonly length: number; produce(): Uint8Array };
+/** `produce` fills a target of exactly `length` bytes, or allocates one. */
+type DeferredBytes = { readonly length: number; produce(target?: Uint8Array): Uint8Array };
+export type OutgoingBytes = Uint8Array | DeferredBytes;
 
 export function toBytes(data: OutgoingBytes): Uint8Array {
   return "produce" in data ? data.produce() : data;
+}
+
+/** Targets whose data has been sent. Filling a new one takes longer, because of page faults. */
+const spares: Buffer[] = [];
+const spare = { countMax: 4, bytes: 256 * 1024 } as const;
+
+/** Produces deferred bytes in a reused buffer. Call `release` once nothing refers to them, or never. */
+export function produceInSpare(data: DeferredBytes): { readonly bytes: Uint8Array; readonly release?: () => void } {
+  if (data.length > spare.bytes || data.length < spare.bytes / 2) return { bytes: data.produce() };
+  const buffer = spares.pop() ?? Buffer.allocUnsafeSlow(spare.bytes);
+  const release = (): void => void (spares.length < spare.countMax && spares.push(buffer));
+  return { bytes: data.produce(buffer.subarray(0, data.length)), release };
 }

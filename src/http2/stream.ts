@@ -11,7 +11,7 @@ import {
   parseResponseHeaders,
   parseTrailers,
 } from "./headers.js";
-import { type OutgoingBytes, toBytes } from "./outgoing-bytes.js";
+import { type OutgoingBytes, produceInSpare } from "./outgoing-bytes.js";
 import { errorCode, errorCodeName, framePayloadBytes, frameType, int31Max } from "./protocol.js";
 import { UnreadData } from "./receive-buffer.js";
 
@@ -59,6 +59,7 @@ export interface StreamHost {
 interface Chunk {
   bytes: OutgoingBytes;
   readonly sent: SentCallback | undefined;
+  release?: (() => void) | undefined;
 }
 
 /** `write` returns false once this many bytes are buffered. */
@@ -265,7 +266,8 @@ export class Stream {
       this.sendEnd();
       return 0;
     }
-    const data = (first.bytes = toBytes(first.bytes));
+    if ("produce" in first.bytes) ({ bytes: first.bytes, release: first.release } = produceInSpare(first.bytes));
+    const { bytes: data, release } = first;
     const from = this.firstSentBytes;
     const bytes = Math.min(first.bytes.length - from, this.sendWindowBytes, bytesMax, framePayloadBytes);
     const isWhole = from + bytes === first.bytes.length;
@@ -278,6 +280,7 @@ export class Stream {
     this.firstSentBytes = isWhole ? 0 : from + bytes;
     if (!isWhole) return bytes;
     this.chunks.shift();
+    if (release !== undefined) this.host.writer.whenSent((outcome) => outcome === "sent" && release());
     if (first.sent !== undefined) this.host.writer.whenSent(first.sent);
     if (isLast) this.finishSending();
     else if (this.chunks.length === 0 && this.needsDrain) this.notifySoon();

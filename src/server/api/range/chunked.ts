@@ -28,6 +28,8 @@ const firstChunkKeys = 100;
 /** A read that has reached either size continues only when it holds `chunkedMutex`. */
 const concurrentMax = { keys: 3000, bytes: 2 ** 20 } as const;
 const attemptsMax = 3;
+/** A yield takes a millisecond, in which several chunks of compressed pairs can be read. `ReadSlices` limits the time in any case. */
+const compressedChunksPerYield = 8;
 
 /**
  * Reads the range and caches the response. A read of the latest revision must not fail because of a concurrent compaction, so it is
@@ -104,8 +106,8 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
     for (const group of groupIntoChunks(chunk.pairs)) rest.push(encodeLater(group));
   };
   // Compressed pairs are quick to read. Most of their cost is in the inflation, which overlaps with sending only on this thread.
-  const slice =
-    offload && !pairs.some(isCompressed) ? await deps.workerSlices.read(call, request, cursor.position) : undefined;
+  const hasCompressed = pairs.some(isCompressed);
+  const slice = offload && !hasCompressed ? await deps.workerSlices.read(call, request, cursor.position) : undefined;
   if (slice !== undefined) {
     // Check again, because the caller's permissions may have changed since the first chunk.
     deps.replica.state.assertAllowed({ caller, accessType: "read" }, request);
@@ -125,7 +127,10 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
   if (!cursor.isDone) {
     const readRest = async (): Promise<void> => {
       // The yield's timer runs during the read, so that the thread does not idle.
-      while (!cursor.isDone) await Promise.all([yieldBetweenChunks(call), append()]);
+      for (let chunks = 1; !cursor.isDone; chunks++) {
+        const yields = !hasCompressed || chunks % compressedChunksPerYield === 0;
+        await Promise.all([yields && yieldBetweenChunks(call), append()]);
+      }
     };
     await deps.chunkedMutex.run(readRest, call.context.signal, callerOwner(call.context, caller));
   }
@@ -153,8 +158,8 @@ export async function yieldBetweenChunks({ deps, context }: RangeCall): Promise<
   if (context.signal.aborted) throw abortError(context.signal);
 }
 
-/** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
-const chunkBytesMax = 2 ** 18;
+/** Maximum bytes of key-value pairs copied into one chunk. With their length prefixes, they fit in the buffers of `produceInSpare`. */
+const chunkBytesMax = 250 * 1024;
 
 /**
  * Encodes a response as chunks. The key-value pairs in `pairs` are already encoded, so each is copied only once. `response` holds
@@ -169,7 +174,7 @@ function encodeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): 
 /** Leaves compressed values as they are until they are sent, so that a large response waits in a fraction of the memory. */
 function encodeLater(pairs: readonly Uint8Array[]): Encoded["chunks"][number] {
   if (!pairs.some(isCompressed)) return encodePairs(pairs);
-  return { length: encodedPairsBytes(pairs), produce: () => encodePairs(pairs) };
+  return { length: encodedPairsBytes(pairs), produce: (target) => encodePairs(pairs, undefined, target) };
 }
 
 /** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */

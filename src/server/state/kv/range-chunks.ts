@@ -82,8 +82,11 @@ const kvsTag = 0x12;
  * Encodes key-value pairs as the `kvs` field of a response. `before` holds other fields that are already encoded, and is prepended to the
  * result.
  */
-export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = noBytes): Uint8Array {
-  const bytes = Buffer.allocUnsafe(before.length + encodedPairsBytes(pairs));
+export function encodePairs(
+  pairs: readonly Uint8Array[],
+  before: Uint8Array = noBytes,
+  bytes: Uint8Array = Buffer.allocUnsafe(before.length + encodedPairsBytes(pairs)),
+): Uint8Array {
   bytes.set(before);
   let at = before.length;
   for (const pair of pairs) {
