@@ -7,6 +7,7 @@
  */
 import { promisify } from "node:util";
 import { deflateRaw } from "node:zlib";
+import { status, WireError } from "../../../proto/status.js";
 import { Mutex } from "../../base/async/mutex.js";
 import type { RaftCore } from "../raft/core.js";
 import { type CompressedValues, hasCompressedValues, inflateCommand, listPuts } from "../state/command-codec.js";
@@ -19,7 +20,10 @@ interface CommandCompressionOptions {
   readonly state: Pick<StateReader, "clusterVersion">;
   /** Whether this member has proposed a cluster version that is not applied yet. */
   readonly isVersionPending: () => boolean;
-  /** Beyond this size of the values that wait for the pool, further ones stay plain and wait in the bounded queue of the proposals. */
+  /**
+   * Beyond this size of the values that wait here, large values stay plain. They still wait for the earlier writes of their connection, and
+   * are refused beyond twice this size.
+   */
   readonly heldBytesMax: number;
 }
 
@@ -32,7 +36,7 @@ export class CommandCompression {
   private readonly pool = new Mutex();
   /** For each connection with a write that waits for the pool: settles when its latest write has been submitted. */
   private readonly tails = new Map<string | undefined, Promise<unknown>>();
-  private pooledBytes = 0;
+  private waitingBytes = 0;
   /** The term in which the cluster version was found to allow compression. */
   private allowedTerm: number | undefined;
 
@@ -48,7 +52,7 @@ export class CommandCompression {
   ): Promise<Result> {
     const values = listPuts(body).map(({ value }) => (mayCompress(value) ? value : undefined));
     const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 0);
-    const fits = bytes <= blockingBytesMax || this.pooledBytes < this.options.heldBytesMax;
+    const fits = bytes <= blockingBytesMax || this.waitingBytes < this.options.heldBytesMax;
     const compresses = bytes > 0 && fits && this.isAllowed();
     const earlier = this.tails.size === 0 ? undefined : this.tails.get(call.owner?.connection);
     const now = (): CompressedValues | undefined =>
@@ -56,14 +60,17 @@ export class CommandCompression {
     const isLarge = compresses && bytes > blockingBytesMax;
     if (!isLarge && earlier === undefined) return submit(now());
     const connection = call.owner?.connection;
-    if (isLarge) this.pooledBytes += bytes;
+    if (this.waitingBytes >= 2 * this.options.heldBytesMax)
+      return Promise.reject(new WireError(status.TooManyRequests));
+    const heldBytes = listPuts(body).reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+    this.waitingBytes += heldBytes;
     // The result is wrapped, so that the next write waits only for the submission.
     const submitted = (async () => {
       await earlier;
       return { result: submit(isLarge ? await this.compressInPool(values, call) : now()) };
     })();
     const tail = Promise.allSettled([submitted]).then(() => {
-      if (isLarge) this.pooledBytes -= bytes;
+      this.waitingBytes -= heldBytes;
       if (this.tails.get(connection) === tail) this.tails.delete(connection);
     });
     this.tails.set(connection, tail);

@@ -171,7 +171,7 @@ describe("while a large value is compressed on the thread pool", () => {
     expect(logged(leader)).toEqual(["3.9.0", "plain", "compressed"]);
   });
 
-  it("values beyond the limit of held bytes stay plain, until the pool has caught up", async () => {
+  it("values stay plain beyond the limit of held bytes, and are refused if they would wait beyond twice the limit", async () => {
     const compression = new CommandCompression({
       core: { term: 2, termAt: () => 2, appliedIndex: 5 },
       state: { clusterVersion: () => versions.compressing },
@@ -182,6 +182,10 @@ describe("while a large value is compressed on the thread pool", () => {
       compression.prepare(large, from(connection), (values) => Promise.resolve(values !== undefined));
     expect(await Promise.all(["a", "b", "c", "a"].map(isCompressed))).toEqual([true, true, false, false]);
     expect(await isCompressed("a")).toBe(true);
+
+    const accepted = ["a", "a", "a", "a"].map(isCompressed);
+    await expect(isCompressed("a")).rejects.toThrow("too many requests");
+    expect(await Promise.all([...accepted, isCompressed("b")])).toEqual([true, true, false, false, false]);
   });
 
   it("a cancelled write does not let later writes overtake earlier ones", async () => {
