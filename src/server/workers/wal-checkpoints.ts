@@ -32,6 +32,8 @@ const pagesMin = 1000;
  */
 const quietMs = 1000;
 const pagesMax = 16_000;
+/** A slow disk needs so long for `pagesMax` pages that writes time out. At most once per interval, fewer pages are therefore enough. */
+const slowly = { intervalMs: 1000, pagesMax: 8000 } as const;
 
 /** The WAL is synced once this many pages have been written since the last sync. */
 const unsyncedPagesMax = 512;
@@ -49,6 +51,8 @@ export class Checkpoints {
   private unsyncedPages = 0;
   /** When the state last changed, with or without a commit. */
   private changedMs = Number.NEGATIVE_INFINITY;
+  /** When the last checkpoint began. */
+  private begunMs = Number.NEGATIVE_INFINITY;
   /** While checkpoints are postponed: the number of uncheckpointed pages at which they resume. */
   private postponedPagesMax: number | undefined;
   private inProgress = false;
@@ -126,6 +130,7 @@ export class Checkpoints {
     const truncations = this.truncations.length;
     if (this.inProgress || this.stopped || (truncations === 0 && !this.isDue())) return;
     this.inProgress = true;
+    this.begunMs = performance.now();
     this.uncheckpointedPages = 0;
     const end = (): void => {
       this.inProgress = false;
@@ -167,7 +172,8 @@ export class Checkpoints {
 
   private isDue(): boolean {
     if (this.uncheckpointedPages < pagesMin || this.postponedPagesMax !== undefined) return false;
-    return performance.now() - this.changedMs >= quietMs || this.uncheckpointedPages >= pagesMax;
+    const limit = performance.now() - this.begunMs >= slowly.intervalMs ? slowly.pagesMax : pagesMax;
+    return performance.now() - this.changedMs >= quietMs || this.uncheckpointedPages >= limit;
   }
 
   private checkpointMost(then: () => void): void {

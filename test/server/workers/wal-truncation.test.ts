@@ -134,3 +134,17 @@ describe("around a copy", () => {
     expect(started.map(({ part }) => part)).toEqual(["truncate", "truncate"]);
   });
 });
+
+it("halves the size of a checkpoint if the pages take more than a second to accumulate", () => {
+  const clock = vi.spyOn(performance, "now").mockReturnValue(0);
+  onTestFinished(() => clock.mockRestore());
+  const { checkpoints, started } = setUp();
+  const countAfter = (pages: number, atMs: number): number => {
+    clock.mockReturnValue(atMs);
+    checkpoints.changed(pages);
+    return started.length;
+  };
+  expect([countAfter(7999, 0), countAfter(1, 0)]).toEqual([0, 1]);
+  started[0]?.complete();
+  expect([countAfter(15_999, 999), countAfter(0, 1000)]).toEqual([1, 2]);
+});
