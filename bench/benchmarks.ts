@@ -1,4 +1,5 @@
 /** The benchmarks by name, their setup, and the final report. */
+
 import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
 import { mkdtemp, rm, statfs } from "node:fs/promises";
@@ -18,6 +19,7 @@ import { kubernetesRows } from "./kubernetes/rows.js";
 import { loadTrace } from "./kubernetes/trace.js";
 import { chartMemoryRows } from "./large/chart-memory.js";
 import { clientLoadRows } from "./large/client-load.js";
+import { inspectRows } from "./large/inspect.js";
 import { moveColumns, moveRows } from "./large/move.js";
 import { largeTables } from "./large/tables.js";
 import { memberReadRows, memberRows, memberWriteRows } from "./one-member.js";
@@ -71,6 +73,8 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   proxy: async ({ programs }) => [table(["litecd", "etcd"], await proxyRows(programs, progress))],
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
+  inspect: (setup) =>
+    compareWithEtcd(setup, async (all) => inspectRows(all, (await buildStandaloneBinary()).litectl, progress)),
   move: async ({ programs }) => [table(moveColumns, await moveRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
   backup: async ({ runtimes }) => [table(backupColumns, await backupPutRows(await runtimes(), progress))],

@@ -14,6 +14,7 @@
  * - `restore`: `litectl backup restore` of 1 GB and a million later puts
  * - `start`: startup time
  * - `apply`: `litectl apply`, compared with `litectl import`
+ * - `inspect`: counting a million keys with their history, and opening a snapshot of 2 GB
  * - `times`: the cost of revision timestamps
  * - `backup`: the cost of continuous backup
  * - `clients`: the cost of counting clients, for two builds in LITECD_BENCH_RUNTIMES

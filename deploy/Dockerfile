@@ -14,9 +14,11 @@ FROM debian:bookworm-slim
 # amd64 or arm64, matching the folder names in release/container.
 ARG TARGETARCH
 # A new volume inherits the owner of its mount point. compose/compose.yml keeps the join token in /var/lib/litecd-token.
+# kubeadm's static pod runs the command "etcd".
 RUN useradd --uid 1000 --user-group --create-home litecd \
  && install --directory --owner=litecd --group=litecd --mode=0700 /var/lib/litecd /var/lib/litecd-token \
- && ln --symbolic litecd /usr/bin/litectl
+ && ln --symbolic litecd /usr/bin/litectl \
+ && ln --symbolic litecd /usr/bin/etcd
 COPY LICENSE $TARGETARCH/THIRD-PARTY-LICENSES.txt /usr/share/doc/litecd/
 # A workflow artifact is a zip file, which does not keep the executable bit.
 COPY --chmod=0755 $TARGETARCH/litecd /usr/bin/litecd

@@ -8,6 +8,7 @@ export * as rpc from "./gen/etcd/rpc.js";
 export * as backup from "./gen/litecd/backup.js";
 export * as clients from "./gen/litecd/clients.js";
 export * as move from "./gen/litecd/move.js";
+export * as space from "./gen/litecd/space.js";
 export * as times from "./gen/litecd/times.js";
 export * as trust from "./gen/litecd/trust.js";
 export { Code, type StatusName, status, type WireStatus, watchCancelReason } from "./status.js";

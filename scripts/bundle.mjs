@@ -21,7 +21,7 @@ const threads = {
 // Only backups load these optional packages.
 const backupPackages = ["age-encryption", "aws4fetch"];
 // Only the commands that read or write such a file load its parser.
-const parsers = ["@humanwhocodes/momoa", "csv-parse", "js-yaml", "toml-eslint-parser"];
+const parsers = ["@humanwhocodes/momoa", "cborg", "csv-parse", "js-yaml", "toml-eslint-parser"];
 const program = {
   // Only the trace exporter, JWT authentication and the first request for metrics load these large packages.
   external: ["@grpc/grpc-js", "jose", "prom-client", ...backupPackages],

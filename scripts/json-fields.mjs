@@ -17,6 +17,8 @@ const bufArgs = [
   "proto/litecd/backup.proto",
   "--path",
   "proto/litecd/clients.proto",
+  "--path",
+  "proto/litecd/space.proto",
   "-o",
   "-#format=json",
 ];

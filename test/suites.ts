@@ -94,7 +94,7 @@ export const nightlyOnly: readonly Suite[] = [
     files: [
       take("package/runtimes release/service network-faults/etcd-library"),
       take("package/runners network-faults/grpc-libraries"),
-      take("cli/move/applications"),
+      take("cli/move/applications cli/kubernetes"),
     ].flat(),
   },
   // These build the container image from this clone's binary.

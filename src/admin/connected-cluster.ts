@@ -10,6 +10,8 @@ export interface ConnectedCluster {
   readonly name: string | undefined;
   /** The name of the logged-in user, or an empty string if no user is logged in. */
   readonly user: string;
+  /** Whether the client reads a snapshot or a backup, which has no members. */
+  readonly isCopy?: boolean;
   /** Returns the call options for a short request, with a deadline that starts now. */
   deadline(): CallOptions & { readonly timeoutMs: number };
   /** Returns the call options for one request of a long operation. The deadline is long enough to outlast a leader election. */

@@ -2,6 +2,7 @@
  * The base class of all commands. A command declares its arguments and flags in oclif's terms. Its `execute` method validates the
  * arguments, connects, sends its requests and passes the response to the printer.
  */
+
 import { Command } from "@oclif/core/command";
 import type { Config } from "@oclif/core/config";
 import { loadHelpClass } from "@oclif/core/help";
@@ -9,6 +10,8 @@ import type { LoadOptions } from "@oclif/core/interfaces";
 import { areAnyProtected } from "../admin/connection/private-files.js";
 import { virtualProcess } from "../base/command-process.js";
 import { formatDuration, InputError } from "../base/go/go-formats.js";
+import type { CopySource } from "./backup/open-copy.js";
+import { backupPointFlags, copyFlags } from "./command-line/backup-flags.js";
 import { type CommandLine, parseCommandLine } from "./command-line/etcdctl-grammar.js";
 import {
   contextFlags,
@@ -88,6 +91,7 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
       throw badArguments(`'${this.ctor.id.replaceAll(":", " ")}' takes no arguments`);
     this.given = given;
     this.args = args;
+    if ("from-backup" in own) checkCopyFlags(given);
     await this.execute({ args, argsBeforeDashes, flags: flagValues(own, given) });
   }
 
@@ -110,6 +114,19 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     return session.closeUnless(() => confirmChangeByAddress(line, session));
   }
 
+  /** Whether the command line names a snapshot or a backup to read. */
+  protected get readsCopy(): boolean {
+    return this.given.has("from-snapshot") || this.given.has("from-backup");
+  }
+
+  /** Like `connect`, but opens the snapshot or the backup if the command line names one. `overrides` replace the values of flags. */
+  protected async connectOrOpenCopy(kind?: ResultKind, overrides: Partial<CopySource> = {}): Promise<Session> {
+    if (!this.readsCopy) return await this.connect(kind);
+    const { openCopy } = await import("./backup/open-copy.js");
+    const values = flagValues({ ...copyFlags, ...backupPointFlags }, this.given);
+    return await openCopy(await this.sessionConfig(kind), { ...values, ...overrides });
+  }
+
   /**
    * Returns a function that determines the revision to read, from `--at` or the command's revision flag. That function returns 0n if
    * neither flag is set. Throws Failure (exit code 128) if the flags are invalid.
@@ -119,7 +136,9 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     if (this.given.get("at") === "") throw badArguments("--at is empty: give a time, or omit the flag");
     if (given.at === "") return async () => given.revision;
     const { revisionResolver } = await import("./session/revision-at-time.js");
-    return revisionResolver(given);
+    const resolve = revisionResolver(given);
+    // A backup is restored to the time, so its latest revision is the right one.
+    return this.given.has("from-backup") ? async () => 0n : resolve;
   }
 
   /**
@@ -177,6 +196,22 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     const Help = await loadHelpClass(this.config);
     await new Help(this.config, options).showCommandHelp(this.config.findCommand(this.ctor.id, { must: true }), []);
   }
+}
+
+/** Throws Failure (exit code 128) if a flag about a snapshot or a backup would have no effect. */
+function checkCopyFlags(given: ReadonlyMap<string, FlagValue>): void {
+  const [source, other] = ["from-snapshot", "from-backup"].filter((name) => given.has(name));
+  if (other !== undefined)
+    throw badArguments("`--from-snapshot` and `--from-backup` cannot be set at the same time, choose one");
+  // An unset shell variable must not select the cluster.
+  if (source !== undefined && given.get(source) === "")
+    throw badArguments(`--${source} is empty: give a value, or omit the flag`);
+  if (/^\w+:\/\//.test(String(given.get("from-snapshot")))) throw badArguments("a URL needs --from-backup");
+  for (const name of ["identity", "timeline"])
+    if (given.has(name) && source !== "from-backup") throw badArguments(`--${name} requires --from-backup`);
+  for (const name of ["temp-dir", "no-keep"])
+    if (given.has(name) && source === undefined)
+      throw badArguments(`--${name} requires --from-backup or --from-snapshot`);
 }
 
 const shadowedText =

@@ -134,6 +134,7 @@ export type {
   RawLock,
   RawMaintenance,
   RawMove,
+  RawSpace,
   RawTimes,
   RawTrust,
   RawUnaries,

@@ -46,6 +46,11 @@ export interface Api {
    * add up its sizes.
    */
   sizes: { request: Span & AtRevision; response: Sizes };
+  /** Counts the live size, the history and the changes of a level's entries, and returns the first in the given order. */
+  usage: {
+    request: { readonly prefix: string; readonly order: "history" | "changes" } & AtRevision;
+    response: SpaceUsage;
+  };
   /** Searches key names or values for a string. Key names can also be matched against a glob pattern. */
   search: { request: SearchRequest; response: SearchPage };
   /** Finds keys that contain all of the given words, in any order, ignoring case. */
@@ -132,6 +137,8 @@ export interface ConsoleInfo {
   /** The user name, or empty if no login was needed. */
   readonly user: string;
   readonly canWrite: boolean;
+  /** Whether the console shows a snapshot or a backup instead of a cluster. */
+  readonly isCopy: boolean;
   readonly separator: string;
   /** The key ranges that the user may read. Undefined if all keys are readable. */
   readonly limits: readonly string[] | undefined;
@@ -245,6 +252,15 @@ export interface Level {
   readonly revision: number;
   /** The value to pass as `from` in the next request. Undefined on the last page. */
   readonly next: string | undefined;
+}
+
+/** `historyBytes` includes `liveBytes`. */
+export type SpaceCounts = Readonly<Record<"keys" | "liveBytes" | "historyBytes" | "changes", number>>;
+
+export interface SpaceUsage {
+  readonly measure: "stored" | "read";
+  readonly total: SpaceCounts;
+  readonly parts: readonly (KeyPart & SpaceCounts & { readonly busiest: string | undefined })[];
 }
 
 export interface Sizes {

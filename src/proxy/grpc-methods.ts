@@ -2,6 +2,7 @@
  * The gRPC methods of the proxy. Messages are forwarded as raw bytes, unless a namespace requires rewriting them. The proxy itself handles
  * watches, lease renewals, serializable reads and the member list.
  */
+
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../proto/encoded.js";
 import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
@@ -10,6 +11,7 @@ import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { BackupDefinition } from "../../proto/gen/litecd/backup.js";
 import { ClientsDefinition } from "../../proto/gen/litecd/clients.js";
+import { SpaceDefinition } from "../../proto/gen/litecd/space.js";
 import { TimesDefinition } from "../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../proto/methods.js";
@@ -63,6 +65,7 @@ const otherServices = [
   TimesDefinition,
   BackupDefinition,
   ClientsDefinition,
+  SpaceDefinition,
 ];
 const definitions = [kv, lease, cluster, maintenance, ...otherServices.map((service) => methodsOf(service))].flatMap(
   (service): ForwardedMethod[] => Object.values(service),

@@ -197,7 +197,7 @@ it.skipIf(!hasS3Server())(
     const { spans, findings } = surveyTimeline(await readTimeline(store, timeline, { signal }));
     expect([spans.length, findings.filter(({ severity }) => severity === "error")]).toEqual([1, []]);
     const restore = (target: Target) =>
-      openRestoredState({ store, timeline, target, identities: [identity], signal }, tmpdir());
+      openRestoredState({ store, timeline, target, identities: [identity], signal }, { tempDir: tmpdir() });
     expect(points).toHaveLength(20);
     for (const { target, revision, hash } of points) {
       using restored = await restore(target);

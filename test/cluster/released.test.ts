@@ -242,7 +242,7 @@ describe.skipIf(!hasReleasedCommits)(area, () => {
     await caughtUp(current);
     const store = await openStore(folder.url, { env: {} });
     const request = { store, timeline, identities: [], signal: new AbortController().signal };
-    using restored = await openRestoredState({ ...request, target: { kind: "latest" } }, folder.root);
+    using restored = await openRestoredState({ ...request, target: { kind: "latest" } }, { tempDir: folder.root });
     const { hash } = await client.maintenance.hashKv(at(old));
     expect(restored.reader.hashKv(0)).toMatchObject({ revision, hash });
     expect(restored.point.hashes).toBeGreaterThan(0);

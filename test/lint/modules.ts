@@ -89,10 +89,17 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/command-line/", mayImport: [base, failure] },
   { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
   { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
-  // These use the server only through its API for offline data files.
+  // These use the server only to read offline data files.
   ...cli("snapshot", "backup").map((prefix) => ({
     prefix,
-    mayImport: [...below, ...session, "src/cli/snapshot/", backup, "src/server/offline/index.ts"],
+    mayImport: [
+      ...below,
+      ...session,
+      "src/cli/snapshot/",
+      backup,
+      "src/server/offline/index.ts",
+      "src/server/frozen-member.ts",
+    ],
   })),
   ...cli("check", "cluster", "keys", "transfer").map((prefix) => ({ prefix, mayImport: [...below, ...session] })),
   // A cutover reads password hashes from snapshots.
@@ -107,7 +114,13 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/advice/", mayImport: [...below, ...session] },
   ...["base-command", "utl-command"].map((file) => ({
     prefix: `src/cli/${file}.ts`,
-    mayImport: [...below, ...session, "src/client/transport/endpoint-urls.ts", "src/cli/base-command.ts"],
+    mayImport: [
+      ...below,
+      ...session,
+      "src/client/transport/endpoint-urls.ts",
+      "src/cli/base-command.ts",
+      "src/cli/backup/open-copy.ts",
+    ],
   })),
   {
     prefix: "src/cli/commands/",
@@ -301,12 +314,19 @@ const modules: readonly Module[] = [
     mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "src/client/index.ts", "proto/"],
   },
   // The code that assembles a member may import the whole server.
-  ...["client-ports.ts", "grpc-methods.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map(
-    (file) => ({
-      prefix: `src/server/${file}`,
-      mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
-    }),
-  ),
+  ...[
+    "client-ports.ts",
+    "frozen-member.ts",
+    "grpc-methods.ts",
+    "index.ts",
+    "log-output.ts",
+    "main.ts",
+    "member/",
+    "server.ts",
+  ].map((file) => ({
+    prefix: `src/server/${file}`,
+    mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
+  })),
   {
     prefix: "src/server/managed/",
     mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
@@ -377,6 +397,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   "age-encryption": ["src/backup/encryption.ts"],
   aws4fetch: ["src/backup/store/s3-client.ts"],
   "better-sqlite3": ["src/server/sqlite/"],
+  cborg: ["src/admin/kubernetes/objects.ts"],
   "cli-table3": ["src/cli/output/table.ts"],
   "csv-parse": ["src/admin/config/formats/csv.ts"],
   diff: ["src/admin/values/line-diff.ts"],
@@ -385,6 +406,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   jose: ["src/server/api/auth/jwt-tokens.ts"],
   "js-yaml": [
     "src/admin/config/formats/yaml.ts",
+    "src/admin/kubernetes/objects.ts",
     "src/admin/values/syntax.ts",
     "src/base/text/yaml-brackets.ts",
     "src/server/config/",

@@ -125,6 +125,9 @@ describe.skipIf(!hasBrowser)("the site", { timeout: 120_000 }, () => {
     ["createClient", "api/client.html#createclient"],
     ["--listen-client-urls", "reference/server-flags.html"],
     ["litecd_build_info", "reference/metrics.html"],
+    ["kubeadm", "guides/kubernetes-datastore.html"],
+    ["own CA", "guides/kubernetes-datastore.html#use-your-own-ca"],
+    ["deleted namespace", "guides/kubernetes-datastore.html#restore-a-deleted-namespace"],
   ])("finds the definition of %s first", async (query, target) => {
     await using tab = await openTab(screens[0]);
     await tab.visit("");

@@ -616,6 +616,25 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":11,"name":"read_ms","alias":"readMs","kind":"double"},
     {"number":12,"name":"code","kind":"string"},
   ],
+  "litecdpb.KeyUsageRequest": [
+    {"number":1,"name":"key","kind":"bytes"},
+    {"number":2,"name":"range_end","alias":"rangeEnd","kind":"bytes"},
+    {"number":3,"name":"revision","kind":"int64"},
+    {"number":4,"name":"position","kind":"int64"},
+  ],
+  "litecdpb.KeyUsageResponse": [
+    {"number":1,"name":"header","kind":"message","type":"etcdserverpb.ResponseHeader"},
+    {"number":2,"name":"keys","kind":"message","type":"litecdpb.KeyCounts","repeated":true},
+    {"number":3,"name":"next_key","alias":"nextKey","kind":"bytes"},
+    {"number":4,"name":"position","kind":"int64"},
+  ],
+  "litecdpb.KeyCounts": [
+    {"number":1,"name":"key","kind":"bytes"},
+    {"number":2,"name":"read_bytes","alias":"readBytes","kind":"uint32"},
+    {"number":3,"name":"live_bytes","alias":"liveBytes","kind":"uint32"},
+    {"number":4,"name":"history_bytes","alias":"historyBytes","kind":"uint32"},
+    {"number":5,"name":"changes","kind":"uint32"},
+  ],
   "litecdpb.RevisionAtRequest": [
     {"number":1,"name":"seconds","kind":"int64"},
     {"number":2,"name":"milliseconds","kind":"uint32","oneof":"_milliseconds"},
@@ -725,6 +744,7 @@ export const methods: Readonly<Record<string, JsonMethod>> = {
   "/v3lockpb.Lock/Unlock": {"kind":"unary","request":"v3lockpb.UnlockRequest","response":"v3lockpb.UnlockResponse"},
   "/litecdpb.Backup/BackupStatus": {"kind":"unary","request":"litecdpb.BackupStatusRequest","response":"litecdpb.BackupStatusResponse"},
   "/litecdpb.Clients/ClientLoad": {"kind":"unary","request":"litecdpb.ClientLoadRequest","response":"litecdpb.ClientLoadResponse"},
+  "/litecdpb.Space/KeyUsage": {"kind":"unary","request":"litecdpb.KeyUsageRequest","response":"litecdpb.KeyUsageResponse"},
   "/litecdpb.Times/RevisionAt": {"kind":"unary","request":"litecdpb.RevisionAtRequest","response":"litecdpb.RevisionAtResponse"},
   "/litecdpb.Times/Moments": {"kind":"unary","request":"litecdpb.MomentsRequest","response":"litecdpb.MomentsResponse"},
 };

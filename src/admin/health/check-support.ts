@@ -1,8 +1,12 @@
 /** The `Check` type, and the functions that checks use to iterate over members and format findings. */
 
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { keyBytes } from "../../base/keys/keys.js";
 import { humanSize } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
+import type { Hotspot } from "../keys/hotspots.js";
+import type { Counts } from "../keys/usage.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Facts,
@@ -253,21 +257,30 @@ export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metr
 }
 
 /** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
-export function describeLargestPrefixes(facts: Facts): string {
-  const { largest } = facts;
-  if (largest?.kind !== "known" || largest.value.length === 0) return "";
-  // The estimates can include versions that are already compacted, so scale them down to what the store holds.
-  const storeBytes = Math.max(0, ...statuses(facts).map(([, { dbSizeInUse }]) => Number(dbSizeInUse))) || Infinity;
-  const scale = Math.min(1, storeBytes / largest.value.reduce((sum, { bytes }) => sum + bytes, 0));
-  const parts = largest.value.map(
-    ({ prefix, bytes }) => `${shortened(prefix)} (about ${humanSize(BigInt(Math.round(scale * bytes)))})`,
-  );
-  return ` The largest prefixes, including their history, are ${listed(parts)}; see 'litectl tree --sort history'.`;
+export function describeLargestPrefixes({ hotspots }: Facts): string {
+  const command = "'litectl tree --sort history'";
+  if (hotspots?.kind !== "known") return hotspots === undefined ? "" : ` To see what fills the store, run ${command}.`;
+  const { measure, total, largest, busiest } = hotspots.value;
+  const large = listed(largest.map((spot) => `${shortened(spot)} (${spaceText(spot)})`));
+  const busy = listed(busiest.map((spot) => `${shortened(spot)} (${grouped(spot.changes)})`));
+  const parts = [
+    ` As ${measure}, the keys and their history take ${spaceText(total)}.`,
+    largest.length === 0 ? "" : ` The largest parts are ${large}.`,
+    busiest.length === 0
+      ? ""
+      : ` Of ${grouped(total.changes)} changes since the last compaction, the most are in ${busy}.`,
+  ];
+  return `${parts.join("")} See ${command}.`;
+}
+
+function spaceText({ historyBytes, liveBytes }: Counts): string {
+  return `${humanSize(BigInt(historyBytes))}, ${humanSize(BigInt(liveBytes))} of it live`;
 }
 
 const prefixLengthMax = 128;
 
-function shortened(prefix: string): string {
+function shortened({ name }: Hotspot): string {
+  const prefix = byteText(keyBytes(name));
   return prefix.length > prefixLengthMax ? `${shellQuote(prefix.slice(0, prefixLengthMax))}...` : shellQuote(prefix);
 }
 

@@ -7,7 +7,9 @@ import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc
 import { status as errors } from "../../../proto/status.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
-import { largestPrefixes } from "../keys/history-size.js";
+import { findHotspots, type Hotspots } from "../keys/hotspots.js";
+import { everything } from "../keys/readable-keys.js";
+import { openUsage } from "../keys/usage.js";
 import { ownCertificate } from "../members/certificates.js";
 import { fetchMemberClients } from "../members/cluster-clients.js";
 import { isPaused } from "../members/disk-shortage.js";
@@ -106,9 +108,9 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     slowLookup: lookups.find(({ slow }) => slow !== undefined)?.slow?.text,
     leases,
     writes,
-    largest:
+    hotspots:
       callOptions !== undefined && rescraped.some(isShortOfSpace)
-        ? await tryFetch(largestPrefixes(cluster.client, 3, callOptions))
+        ? await tryFetch(countUsage(cluster, callOptions))
         : undefined,
     keys: isMany && callOptions !== undefined ? await tryFetch(countKeys(cluster, callOptions)) : undefined,
     ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
@@ -199,6 +201,14 @@ async function rescrapeMetrics(probe: Probe, member: MemberFacts): Promise<Membe
   if (endpoint === undefined || earlierMetrics.kind === "unknown") return member;
   const { metrics } = await scrapeMetrics(probe, endpoint);
   return { ...member, earlierMetrics, metrics: metrics.kind === "known" ? metrics : { ...metrics, isFailure: true } };
+}
+
+/** A user is waiting for the count. A part of it would blame the first keys, so it is dropped after this time. */
+const usageMsMax = 20_000;
+
+async function countUsage({ client }: ConnectedCluster, options: CallOptions): Promise<Hotspots> {
+  const bounded = { ...options, signal: AbortSignal.timeout(usageMsMax) };
+  return await findHotspots(await openUsage({ client, intervals: everything, options: bounded }));
 }
 
 function isShortOfSpace(member: MemberFacts): boolean {

@@ -5,7 +5,7 @@ import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ClientLoadResponse } from "../../../proto/gen/litecd/clients.js";
 import type { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
-import type { PrefixSize } from "../keys/history-size.js";
+import type { Hotspots } from "../keys/hotspots.js";
 import type { Certificate } from "../members/certificates.js";
 import type { Metrics } from "../members/parse-metrics.js";
 
@@ -49,7 +49,7 @@ export interface Facts {
   /** Whether the test writes succeeded. `doctor` sends no-op writes between two metrics scrapes to measure fsync latency. */
   readonly writes: Fetched<true>;
   /** The prefixes that use the most space, including history. Fetched only if space is low. */
-  readonly largest: Fetched<readonly PrefixSize[]> | undefined;
+  readonly hotspots: Fetched<Hotspots> | undefined;
   /** The number of keys. Counted only if there are many leases. */
   readonly keys: Fetched<number> | undefined;
   /** The client certificate of `--cert`, if given. */

@@ -14,9 +14,6 @@ export interface Side {
   readonly options: ReadOptions;
 }
 
-/** Key-value pairs in key order, from a source other than a cluster. A value must stay valid until the next page is read. */
-export type Pages = AsyncIterable<{ readonly kvs: readonly Pair[] }>;
-
 interface ComparisonRules {
   /** Maps a source key to the corresponding destination key. By default, keys are not renamed. */
   readonly rename?: (key: Uint8Array) => Uint8Array;
@@ -61,10 +58,10 @@ export class Comparison {
   readonly state: ComparisonState = { same: 0, missing: 0, surplus: 0, changed: 0 };
   /** The last key compared. Initially empty. */
   position: Uint8Array = new Uint8Array();
-  private readonly sides: { readonly here: Side | Pages; readonly there: Side };
+  private readonly sides: { readonly here: Side; readonly there: Side };
   private readonly rules: ComparisonRules;
 
-  constructor(here: Side | Pages, there: Side, rules: ComparisonRules = {}) {
+  constructor(here: Side, there: Side, rules: ComparisonRules = {}) {
     this.sides = { here, there };
     this.rules = rules;
   }
@@ -115,9 +112,8 @@ export class Comparison {
   }
 }
 
-function scanPages(side: Side | Pages): AsyncIterator<{ readonly kvs: readonly Pair[] }> {
-  const pages = "client" in side ? side.client.as(borrowed).scan(side.range, side.options).pages() : side;
-  return pages[Symbol.asyncIterator]();
+function scanPages(side: Side): AsyncIterator<{ readonly kvs: readonly Pair[] }> {
+  return side.client.as(borrowed).scan(side.range, side.options).pages()[Symbol.asyncIterator]();
 }
 
 /** A position in a scan. */

@@ -50,11 +50,16 @@ export function rangeText(interval: Interval): string {
     : `from ${displayKey(start)} up to but excluding ${displayKey(end)}`;
 }
 
+/** Returns a reader of the keys in the intervals. */
+export function readerOf(client: EtcdClient, intervals: readonly Interval[]): KeyReader {
+  return isEverything(intervals) ? client : new ReadablePart(client, intervals);
+}
+
 /**
  * A `KeyReader` that reads only the keys in the given intervals, which must be sorted and disjoint. If a requested range overlaps none of
  * the intervals, it is sent to the server unchanged, so that the caller gets the server's permission error.
  */
-export class ReadablePart implements KeyReader {
+class ReadablePart implements KeyReader {
   private readonly client: EtcdClient;
   private readonly intervals: readonly Interval[];
 
@@ -162,7 +167,7 @@ export function effectiveUser(cluster: ConnectedCluster): string {
 const insufficientType = { read: 1, write: 0 } as const;
 
 /** Sorts the intervals and merges those that overlap or are adjacent. */
-function merged(intervals: readonly Interval[]): readonly Interval[] {
+export function merged(intervals: readonly Interval[]): readonly Interval[] {
   const found: Interval[] = [];
   for (const next of intervals.toSorted((one, other) => (one.start < other.start ? -1 : 1))) {
     const last = found.at(-1);

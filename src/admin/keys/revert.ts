@@ -17,20 +17,29 @@ import {
 import { Batcher } from "../batcher.js";
 import { OperationError } from "../operation-error.js";
 import { type KeyChange, leaseOption } from "./compare-and-swap.js";
-import { Comparison, type Pages } from "./compare-keys.js";
+import { Comparison } from "./compare-keys.js";
 import { type Skipped, skipReason } from "./revert-leases.js";
 
-export interface RevertPlan {
-  readonly range: KeyRange;
+export interface RevertPlan extends WritePlan {
+  /** Sorted and disjoint. */
+  readonly ranges: readonly KeyRange[];
+  /** Selects keys within the ranges. By default, all are reverted. */
+  readonly selects?: ((key: Uint8Array) => boolean) | undefined;
+  /** The snapshot or backup that has the old keys. By default, they are read from the cluster's history. */
+  readonly source?: EtcdClient | undefined;
+  /** The revision of the old keys, in the source. */
   readonly revision: bigint;
-  /** The keys of the range in a backup. If they are given, `revision` is the backup's, and the cluster's history is not read. */
-  readonly backupKeys?: Pages | undefined;
+  /** Whether to ignore earlier leases, so that all deleted keys are restored without a lease. */
+  readonly ignoresLeases?: boolean;
+}
+
+export interface WritePlan {
   /** Reverts only changes up to this revision (default: the current one). A key that changed again later is a conflict. */
   readonly until?: bigint;
   /** Whether to delete keys that were created after `revision`. */
   readonly deletesNew: boolean;
-  /** Whether to ignore earlier leases, so that all deleted keys are restored without a lease. */
-  readonly ignoresLeases?: boolean;
+  /** Whether to go on without a key that was modified concurrently, even in a single transaction. */
+  readonly skipsConflicts?: boolean;
   /** Dry run: nothing is written. */
   readonly isDryRun: boolean;
   /** Options for every request. */
@@ -59,7 +68,16 @@ const atomicMax = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as co
  * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws OperationError if the revert runs
  * as a single transaction without `until` and a key was modified concurrently.
  */
-export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
+export function revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
+  return applyChanges(client, plan, changesSince(client, plan));
+}
+
+/** Like {@link revertKeys}, for given changes. If they need several transactions, they are written in order. */
+export async function* applyChanges(
+  client: EtcdClient,
+  plan: WritePlan,
+  all: AsyncIterable<KeyChange> | Iterable<KeyChange>,
+): AsyncGenerator<Reverted> {
   const batcher = new Batcher(txnBytes);
   let changes: KeyChange[] = [];
   let isAtomic = true;
@@ -68,12 +86,13 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   async function* flush(): AsyncGenerator<Reverted> {
     for await (const first of batcher.each(changes, send, isAtomic ? "together" : undefined)) {
       // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
-      const mustFail = isAtomic && first.changes.length === changes.length && plan.until === undefined;
+      const mustFail =
+        isAtomic && first.changes.length === changes.length && plan.until === undefined && !plan.skipsConflicts;
       yield* finishBatch(client, plan, first, mustFail ? "fail" : "skip");
     }
     [changes, requestBytes] = [[], 0];
   }
-  for await (const change of changesSince(client, plan)) {
+  for await (const change of all) {
     const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipReason(change);
     if (outcome !== undefined || plan.isDryRun) {
       yield { ...change, outcome: outcome ?? successOutcome(change), revision: change.before?.modRevision };
@@ -95,16 +114,17 @@ function txnBytes({ key, after }: KeyChange): number {
 
 /** Yields the change that reverts each key, in key order. */
 async function* changesSince(client: EtcdClient, plan: RevertPlan): AsyncGenerator<KeyChange> {
-  const { range, revision, until = 0n, options } = plan;
-  const then = plan.backupKeys ?? { client, range, options: { ...options, revision } };
-  for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
-    // Copy the values, which are valid only until the next page is read.
-    yield* found.map(({ key, here, there }) => ({
-      key,
-      before: there && { ...there, value: Uint8Array.from(there.value) },
-      after: here && Uint8Array.from(here.value),
-      lease: plan.ignoresLeases === true ? undefined : here?.lease,
-    }));
+  const { ranges, selects = () => true, source = client, revision, until = 0n, options } = plan;
+  for (const range of ranges) {
+    const then = { client: source, range, options: { ...options, revision } };
+    for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
+      for (const { key, here, there } of found.filter((one) => selects(one.key))) {
+        const lease = plan.ignoresLeases === true ? undefined : here?.lease;
+        // Copy the values, which are valid only until the next page is read.
+        const before = there && { ...there, value: Uint8Array.from(there.value) };
+        yield { key, before, after: here && Uint8Array.from(here.value), lease };
+      }
+    }
   }
 }
 
@@ -117,7 +137,7 @@ interface Attempt {
 /** Yields the outcomes of a batch. If some keys conflict, retries without them, or throws if `onConflict` is "fail". */
 async function* finishBatch(
   client: EtcdClient,
-  plan: RevertPlan,
+  plan: WritePlan,
   { changes, result }: Attempt,
   onConflict: "fail" | "skip",
 ): AsyncGenerator<Reverted> {
@@ -134,7 +154,7 @@ async function* finishBatch(
 }
 
 /** Sends one transaction, which compares the mod revision of each key. */
-async function attempt(client: EtcdClient, plan: RevertPlan, changes: readonly KeyChange[]): Promise<Attempt> {
+async function attempt(client: EtcdClient, plan: WritePlan, changes: readonly KeyChange[]): Promise<Attempt> {
   const spec = {
     if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
     then: changes.map(toOperation),

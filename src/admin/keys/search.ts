@@ -3,6 +3,7 @@ import { createContext, Script } from "node:vm";
 import { drainPendingEvents } from "../../base/async/timers.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import type { KeyRange, ReadOptions } from "../../client/index.js";
+import { decodeObject, formatObject } from "../kubernetes/objects.js";
 import { OperationError } from "../operation-error.js";
 import type { Glob } from "./glob.js";
 import { borrowed, type KeyReader, scanRange } from "./ranges.js";
@@ -145,9 +146,17 @@ function runWithTimeout(
 /** Characters of context on each side of a match. */
 const contextCharsMax = 60;
 
-/** Returns the first match in a value. Invalid UTF-8 does not prevent matches in the surrounding text. */
+/**
+ * Returns the first match in a value. Invalid UTF-8 does not prevent matches in the surrounding text. A Kubernetes object is searched both
+ * as YAML and as stored, because YAML has a Secret's data in base64. Its readable form comes first.
+ */
 export function matchIn(value: Uint8Array, expression: RegExp): Match | undefined {
-  const whole = Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
+  const stored = matchInText(Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString(), expression);
+  const object = stored !== undefined && value[0] === 0x7b ? undefined : decodeObject(value);
+  return (object && matchInText(formatObject(object, "yaml"), expression)) ?? stored;
+}
+
+function matchInText(whole: string, expression: RegExp): Match | undefined {
   const found = expression.exec(whole);
   if (found === null) return undefined;
   const lineStart = whole.lastIndexOf("\n", found.index - 1) + 1;

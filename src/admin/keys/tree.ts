@@ -10,19 +10,12 @@
  * makes the server count all keys up to the end of the range.
  */
 import { type KeyPart, keyPartAt } from "../../base/keys/key-parts.js";
-import {
-  type Interval,
-  intersectIntervals,
-  type KeyText,
-  keyAfter,
-  keyText,
-  prefixInterval,
-} from "../../base/keys/keys.js";
-import type { KeyRange, ReadOptions, ScanPage } from "../../client/index.js";
-import { estimateHistoryBytes } from "./history-size.js";
+import { type Interval, intersectIntervals, type KeyText, keyAfter, prefixInterval } from "../../base/keys/keys.js";
+import type { KeyRange, ReadOptions } from "../../client/index.js";
 import { borrowed, intervalToKeyRange, type KeyReader } from "./ranges.js";
+import { addCounts, type Counts, type KeyCounts, liveCounts, noCounts, type Usage } from "./usage.js";
 
-export type Order = "name" | "count" | "size" | "history";
+export type Order = "name" | "count" | "size" | "history" | "changes";
 
 export interface TreePlan {
   readonly prefix: KeyText;
@@ -33,32 +26,22 @@ export interface TreePlan {
   /** The sort order of each level. "name" sorts in ascending order, and the other orders are descending. */
   readonly order: Order;
   readonly withSizes: boolean;
-  /** The store's compact revision. If set, history sizes are estimated. */
-  readonly compactRevision?: bigint | undefined;
+  /** If set, the history is counted too, at the revision of this count. Requires `withSizes`. */
+  readonly usage?: Usage | undefined;
   /** If set, keys outside this interval are ignored. */
   readonly within?: Interval;
 }
 
-interface SizedKey {
-  readonly key: KeyText;
-  /** Size of the key and its value. */
-  readonly bytes: number;
-  /** Estimated size including old values, or 0 if not requested. */
-  readonly historyBytes: number;
-}
-
-/** A single key, or all keys with a common prefix. */
-export interface Branch extends KeyPart {
-  readonly keys: number;
-  /** Size of the keys and values, or 0 if not requested. */
-  readonly bytes: number;
-  /** Estimated size including old values, or 0 if not requested. */
-  readonly historyBytes: number;
-  readonly largest: SizedKey | undefined;
+/** A single key, or all keys with a common prefix. The sizes are meaningful only if they were requested. */
+export interface Branch extends KeyPart, Readonly<Counts> {
+  /** The existing key with the largest value. */
+  readonly largest: KeyCounts | undefined;
+  /** The key with the most changes, if it has several. */
+  readonly busiest: KeyCounts | undefined;
 }
 
 /** The totals of the branches that are not listed individually because a sorted level has too many branches. */
-export interface OmittedBranches extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
+export interface OmittedBranches extends Readonly<Counts> {
   readonly kind: "rest";
   readonly branches: number;
   readonly below: KeyText;
@@ -78,8 +61,11 @@ class Node implements Branch {
   readonly name: KeyText;
   keys = 0;
   bytes = 0;
+  liveBytes = 0;
   historyBytes = 0;
-  largest: SizedKey | undefined;
+  changes = 0;
+  largest: KeyCounts | undefined;
+  busiest: KeyCounts | undefined;
   /** Whether the remaining keys of this branch have been counted. */
   isCounted = false;
   /** The children, or undefined if there were too many to buffer. */
@@ -90,11 +76,10 @@ class Node implements Branch {
     this.name = name;
   }
 
-  add(sized: SizedKey): void {
-    this.keys++;
-    this.bytes += sized.bytes;
-    this.historyBytes += sized.historyBytes;
-    if (this.largest === undefined || sized.bytes > this.largest.bytes) this.largest = sized;
+  add(sized: KeyCounts): void {
+    addCounts(this, sized);
+    if (sized.bytes > (this.largest?.bytes ?? 0)) this.largest = sized;
+    if (sized.changes > (this.busiest?.changes ?? 1)) this.busiest = sized;
   }
 }
 
@@ -124,7 +109,7 @@ class LevelAggregator {
   }
 
   /** Adds a key. If the key starts a new top-level branch, returns the previous top-level branch, which is now complete. */
-  add(sized: SizedKey): Node | undefined {
+  add(sized: KeyCounts): Node | undefined {
     const [before] = this.path;
     const part = keyPartAt(sized.key, this.from, this.plan.separator);
     const isSame = before?.name === part.name && before.kind === part.kind;
@@ -160,6 +145,8 @@ export class Tree {
    * counts twice.
    */
   readonly state = { read: 0, done: 0, total: 0, revision: 0n };
+  /** The sum of the top level, once it has been read. Its `keys` leaves out the keys that were skipped. */
+  readonly sum: Counts = noCounts();
   private readonly client: KeyReader;
   private readonly plan: TreePlan;
   private readonly options: ReadOptions;
@@ -175,9 +162,10 @@ export class Tree {
   async *branches(): AsyncGenerator<Branch | OmittedBranches> {
     const { prefix, separator, depth } = this.plan;
     const all = this.clipped(prefix, prefix);
-    const { header, count } = await this.client.list(all, { ...this.options, limit: 1, keysOnly: true });
+    const { revision = 0n } = this.plan.usage ?? this.options;
+    const { header, count } = await this.client.list(all, { ...this.options, revision, limit: 1, keysOnly: true });
     this.state.total = count;
-    this.state.revision = BigInt(this.options.revision ?? header.revision);
+    this.state.revision = BigInt(revision || header.revision);
     const parent = prefix.lastIndexOf(separator);
     const from = parent === -1 ? 0 : parent + separator.length;
     yield* this.level({ prefix, from, keys: count }, depth);
@@ -203,15 +191,13 @@ export class Tree {
 
   /** Returns the first branches of a level in the requested order, and the totals of the remaining branches. */
   private async ordered(scope: LevelScope, depth: number): Promise<{ nodes: readonly Node[]; rest: OmittedBranches }> {
-    const rest = { kind: "rest" as const, branches: 0, below: scope.prefix, keys: 0, bytes: 0, historyBytes: 0 };
+    const rest = { kind: "rest" as const, branches: 0, below: scope.prefix, ...noCounts() };
     const nodes: Node[] = [];
     const cut = (): void => {
       nodes.sort(orders[this.plan.order]);
-      for (const { keys, bytes, historyBytes } of nodes.splice(orderedMax)) {
+      for (const node of nodes.splice(orderedMax)) {
         rest.branches++;
-        rest.keys += keys;
-        rest.bytes += bytes;
-        rest.historyBytes += historyBytes;
+        addCounts(rest, node);
       }
     };
     for await (const node of this.read(scope, depth)) if (nodes.push(node) >= 2 * orderedMax) cut();
@@ -221,21 +207,15 @@ export class Tree {
 
   /** Yields the branches of a level in key order, each as soon as it is complete. */
   private async *read({ prefix, from, keys }: LevelScope, depth: number): AsyncGenerator<Node> {
-    const { compactRevision } = this.plan;
     const aggregator = new LevelAggregator(this.plan, { from, depth });
     let left = keys;
     for (let start: KeyText | undefined = prefix; start !== undefined; ) {
       const pages = this.pages(start, prefix);
       start = undefined;
-      for await (const { kvs } of pages) {
+      for await (const kvs of pages) {
         for (const kv of kvs) {
-          const { keyBytes: key, value } = kv;
-          const history = compactRevision === undefined ? 0 : estimateHistoryBytes(kv, compactRevision);
-          const finished = aggregator.add({
-            key: keyText(key),
-            bytes: key.length + value.length,
-            historyBytes: history,
-          });
+          if (depth === this.plan.depth) addCounts(this.sum, kv);
+          const finished = aggregator.add(kv);
           if (finished !== undefined) yield finished;
         }
         const skipped = await this.skip(aggregator, left - kvs.length);
@@ -252,9 +232,11 @@ export class Tree {
   }
 
   /** Scans the keys with the prefix, starting at `start`. */
-  private pages(start: KeyText, prefix: KeyText): AsyncIterable<ScanPage<Uint8Array>> {
+  private async *pages(start: KeyText, prefix: KeyText): AsyncGenerator<readonly KeyCounts[]> {
+    if (this.plan.usage !== undefined) return yield* this.plan.usage.pages(prefixInterval(prefix));
     const options = { ...this.options, revision: this.state.revision, keysOnly: !this.plan.withSizes };
-    return this.client.as(borrowed).scan(this.clipped(start, prefix), options).pages();
+    for await (const { kvs } of this.client.as(borrowed).scan(this.clipped(start, prefix), options).pages())
+      yield kvs.map(liveCounts);
   }
 
   /**
@@ -286,6 +268,7 @@ const orders: Readonly<Record<Order, (one: Branch, other: Branch) => number>> = 
   count: (one, other) => other.keys - one.keys || byName(one, other),
   size: (one, other) => other.bytes - one.bytes || byName(one, other),
   history: (one, other) => other.historyBytes - one.historyBytes || byName(one, other),
+  changes: (one, other) => other.changes - one.changes || byName(one, other),
 };
 
 function byName(one: Branch, other: Branch): number {

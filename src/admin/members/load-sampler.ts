@@ -165,7 +165,7 @@ function toFacts({ members: samples, clusters, unreachableEndpoints }: Sample, b
   const absent = unknown("not sampled");
   const earlier = (id: bigint): MemberFacts["metrics"] => before.members.get(id)?.facts.metrics ?? absent;
   const members = [...samples].map(([id, { facts }]) => ({ ...facts, earlierMetrics: earlier(id) }));
-  const unsampled = { leases: absent, writes: absent, largest: undefined, keys: undefined, ownCertificate: undefined };
+  const unsampled = { leases: absent, writes: absent, hotspots: undefined, keys: undefined, ownCertificate: undefined };
   return { nowMs: Date.now(), members, clusters, unreachableEndpoints, ...unsampled };
 }
 

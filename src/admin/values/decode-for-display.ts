@@ -4,13 +4,13 @@ import { gunzipSync } from "node:zlib";
 import { errorMessage } from "../../base/error-values.js";
 import { goQuote } from "../../base/go/go-formats.js";
 import { humanSize } from "../../base/text/format-numbers.js";
+import { encryptionProvider, isCbor, kubernetesEnvelope, parseProtobufFields } from "../kubernetes/protobuf.js";
 import { OperationError } from "../operation-error.js";
-import { kubernetesObject, objectData, parseProtobufFields } from "./kubernetes.js";
 import { indentedJson } from "./one-line-json.js";
-import { reportText } from "./report-json.js";
 
-/** How a value is decoded before display. "none" leaves it unchanged. */
-export type Decoding = "json" | "k8s" | "gzip" | "none";
+/** How a value is decoded before display. "none" leaves it unchanged. Kubernetes' objects are decoded in ../kubernetes/objects.ts. */
+export type PlainDecoding = "json" | "gzip" | "none";
+export type Decoding = PlainDecoding | "k8s" | "k8s-all" | "yaml";
 
 export interface Pair {
   readonly key: Uint8Array;
@@ -21,22 +21,18 @@ export interface Pair {
  * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws DecompressionError if the value cannot be
  * decompressed.
  */
-export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
+export function shownValue(pair: Pair, decoding: PlainDecoding | undefined, isReadable: boolean): Uint8Array {
   const value = decoded(pair, decoding);
   return isReadable ? readable(value) : value;
 }
 
-function decoded(pair: Pair, decoding: Decoding | undefined): Uint8Array {
+function decoded(pair: Pair, decoding: PlainDecoding | undefined): Uint8Array {
   const { value } = pair;
   switch (decoding) {
     case "json":
       return indented(value);
     case "gzip":
       return isGzip(value) ? decompress(pair) : value;
-    case "k8s": {
-      const object = kubernetesObject(value);
-      return object === undefined ? value : indented(Buffer.from(reportText(objectData(object))));
-    }
     case "none":
     case undefined:
       return value;
@@ -68,14 +64,14 @@ export function isText(value: Uint8Array): boolean {
 /** Describes the size and likely format of a binary value. */
 export function describeBinary(value: Uint8Array): string {
   const size = `binary, ${humanSize(BigInt(value.length))}`;
-  const object = kubernetesObject(value);
+  const object = kubernetesEnvelope(value);
   if (object !== undefined) {
     const qualifiedName = object.namespace === "" ? object.name : `${object.namespace}/${object.name}`;
     return `${size}, Kubernetes ${object.kind} ${qualifiedName}`;
   }
-  const [, provider] = /^k8s:enc:(\w+):/.exec(Buffer.from(value.subarray(0, 64)).toString("latin1")) ?? [];
+  const provider = encryptionProvider(value);
   if (provider !== undefined) return `${size}, encrypted by Kubernetes with ${provider}`;
-  if (isGzip(value)) return `${size}, gzip`;
+  if (isGzip(value) || isCbor(value)) return `${size}, ${isGzip(value) ? "gzip" : "CBOR"}`;
   return value.length > 0 && parseProtobufFields(value) !== undefined ? `${size}, looks like protobuf` : size;
 }
 

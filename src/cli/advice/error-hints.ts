@@ -42,9 +42,7 @@ const help = ({ path }: FailedCommand): string => `'litectl ${["help", ...path].
 
 /** Returns the hint for a command that needs keys which are no longer in the cluster's history. */
 function backupHint({ path, given }: FailedCommand): readonly string[] {
-  if (path[0] === "get")
-    return ["If you have a backup, use 'litectl backup restore', or 'litectl revert --from-backup URL --dry-run'."];
-  const canUseBackup = path[0] === "revert" && given?.has("from-backup") !== true;
+  const canUseBackup = /^(?:get|find|tree|diff|export|revert)$/.test(path.join(" ")) && !given?.has("from-backup");
   return canUseBackup ? ["If you have a backup, add --from-backup URL to read the old keys from it."] : [];
 }
 

@@ -3,7 +3,6 @@
  * errors. This module loads the store's client, so commands import it dynamically. The flags are in command-line/backup-flags.ts.
  */
 import { setMaxListeners } from "node:events";
-import { tmpdir } from "node:os";
 import { readIdentities } from "../../backup/age-keys.js";
 import { BackupRefused, DamagedObject, describeTime, type RestorePoint } from "../../backup/format/errors.js";
 import { isAgentTimeline } from "../../backup/format/names.js";
@@ -13,8 +12,8 @@ import { type ObjectStore, StoreError } from "../../backup/store/types.js";
 import { errorMessage } from "../../base/error-values.js";
 import { parseList } from "../../base/go/pflag.js";
 import { reraiseSignal, signalSource, terminationSignals } from "../../base/signals.js";
-import type { BackupProgress, BackupRequest, ReachedPoint, RestoredState } from "../../server/offline/index.js";
-import { identityVariable } from "../command-line/backup-flags.js";
+import type { BackupProgress, BackupRequest, ReachedPoint } from "../../server/offline/index.js";
+import { identityVariable } from "../command-line/flags.js";
 import { parseTime } from "../command-line/parse-time.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { type OfflineTools, withOfflineTools } from "../snapshot/offline-tools.js";
@@ -79,7 +78,10 @@ export async function loadIdentities(paths: readonly string[]): Promise<readonly
 type Controls = Pick<BackupRequest, "signal" | "onProgress">;
 
 /** Runs `work` with a progress line. Ctrl-C aborts the signal, and ends the command once `work` has cleaned up. */
-export async function withBackupProgress<T>(work: (tools: OfflineTools, controls: Controls) => Promise<T>): Promise<T> {
+export async function withBackupProgress<T>(
+  work: (tools: OfflineTools, controls: Controls) => Promise<T>,
+  operation = "write",
+): Promise<T> {
   const controller = new AbortController();
   const { signal } = controller;
   setMaxListeners(0, signal);
@@ -88,7 +90,7 @@ export async function withBackupProgress<T>(work: (tools: OfflineTools, controls
   const controls: Controls = { signal, onProgress: (current) => progress.set(current) };
   for (const name of terminationSignals) signalSource().on(name, abort);
   try {
-    const run = (): Promise<T> => withOfflineTools((tools) => work(tools, controls), "write");
+    const run = (): Promise<T> => withOfflineTools((tools) => work(tools, controls), operation);
     return await ProgressLine.during(() => progress.text(), run, "ends-itself");
   } finally {
     for (const name of terminationSignals) signalSource().off(name, abort);
@@ -98,6 +100,7 @@ export async function withBackupProgress<T>(work: (tools: OfflineTools, controls
 
 const stepTexts: Readonly<Record<BackupProgress["step"], string>> = {
   list: "listing the backup",
+  copy: "reading the snapshot",
   download: "downloading the snapshot",
   check: "checking the snapshot",
   replay: "replaying log entries",
@@ -161,25 +164,4 @@ export async function withBackupSource<T>(
       throw new BackupRefused(`${error.message}${flag}${advice === undefined ? "" : `; ${advice}`}`);
     }
   });
-}
-
-/**
- * Restores into a temporary folder without raising the revision, prints any warnings, and runs `work` with the state. `work` runs without a
- * progress line or a signal handler, so it may prompt. Nothing is left on disk, however the command ends.
- */
-export async function withRestoredState<T>(
-  source: BackupSource & { readonly tempDir?: string | undefined },
-  work: (state: RestoredState) => Promise<T>,
-): Promise<T> {
-  using state = await withBackupSource(source, (request) =>
-    withBackupProgress((tools, controls) =>
-      tools.openRestoredState({ ...request, ...controls }, source.tempDir || tmpdir()),
-    ),
-  );
-  checkCertain(
-    state.point,
-    "Choose another point, or inspect this one with 'litectl backup restore --allow-uncertain'",
-  );
-  await printWarnings(state.point);
-  return await work(state);
 }

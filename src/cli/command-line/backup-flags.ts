@@ -1,9 +1,9 @@
 /** The flags of the commands that read a backup from an object store. */
-import * as Flags from "@oclif/core/flags";
-import { singleArgument } from "./argument-checks.js";
-import { atFlag, integer, list } from "./flags.js";
 
-export const identityVariable = "LITECTL_IDENTITY";
+import * as Flags from "@oclif/core/flags";
+import { badArguments } from "../failure.js";
+import { singleArgument } from "./argument-checks.js";
+import { atFlag, type FlagValues, identityVariable, integer, list } from "./flags.js";
 
 export const timelineFlag = Flags.string({
   summary: "timeline of the backup, or a unique prefix of its ID; see 'backup list'",
@@ -26,6 +26,28 @@ export const tempDirFlag = Flags.string({
   summary: "directory for the temporary copy of the restored state; by default $TMPDIR",
   default: "",
 });
+
+/** The flags of the commands that can read a snapshot or a backup instead of a cluster. */
+export const copyFlags = {
+  "from-backup": Flags.string({ summary: "read from the backup at s3://BUCKET/PREFIX or file:///PATH", default: "" }),
+  "from-snapshot": Flags.string({ summary: "read from this snapshot file of litecd or etcd", default: "" }),
+  ...backupSourceFlags,
+  "no-keep": Flags.boolean({ summary: "do not keep the restored copy of the backup or snapshot for the next command" }),
+  "temp-dir": tempDirFlag,
+};
+export type CopyFlags = FlagValues<typeof copyFlags>;
+
+/** The paragraph about these flags in command descriptions. */
+export const copyText =
+  "--from-snapshot and --from-backup read a snapshot file or a backup instead of the cluster. With --from-backup, --at and\n" +
+  "--rev name its point, by default the latest. A restored copy is kept in --temp-dir, unless you pass --no-keep.";
+
+/** For a command that has `--at` and `--rev` only for `--from-backup`. Throws Failure (exit code 128). */
+export function checkPointFlags(given: ReadonlyMap<string, unknown>): void {
+  const flag = Object.keys(backupPointFlags).find((name) => given.has(name));
+  if (flag !== undefined && !given.has("from-backup")) throw badArguments(`--${flag} requires --from-backup`);
+  if (given.get("at") === "") throw badArguments("--at is empty: give a time, or omit the flag");
+}
 
 /** Returns a command's only argument. Throws Failure (exit code 128). */
 export function backupUrl(command: string, args: readonly string[]): string {

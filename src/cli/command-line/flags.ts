@@ -74,6 +74,9 @@ export function valueType(flag: Flag): string | undefined {
   return flag.type === "boolean" ? undefined : String(flag.helpValue ?? "string");
 }
 
+/** Names the files that decrypt a backup if `--identity` is not given. */
+export const identityVariable = "LITECTL_IDENTITY";
+
 /** The `--at` flag. Every command with a flag for a past revision also accepts `--at`, which takes a time instead. */
 export const atFlag = Flags.string({
   summary: "a time instead of a revision: 14:00, 'yesterday 14:00', 2026-12-21T14:00:30.250Z or '10m ago'",

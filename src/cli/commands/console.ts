@@ -8,6 +8,7 @@ import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import type { Clusters, ClustersOptions } from "../../console/host/cluster-connections.js";
 import type { Console, ServeOptions } from "../../console/host/http-server.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { backupPointFlags, checkPointFlags, copyFlags, copyText } from "../command-line/backup-flags.js";
 import { type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { printNote } from "../output/report.js";
@@ -21,7 +22,7 @@ export default class ConsoleCommand extends BaseCommand<typeof ConsoleCommand> {
     "console accepts only local connections. Do not share its URL, which has a secret after the #. The console has your\n" +
     "permissions in all your contexts, but is read-only without --write. To change a protected context, start the console\n" +
     "in that context. Pass a shared link to open the console at that key.\n\n" +
-    "-w json prints {address}.";
+    `-w json prints {address}.\n\n${copyText}`;
   static override category = "cluster";
   static override isDestructive = false;
   static override examples = [
@@ -31,6 +32,8 @@ export default class ConsoleCommand extends BaseCommand<typeof ConsoleCommand> {
   ];
   static override args = { link: Args.string() };
   static override flags = {
+    ...backupPointFlags,
+    ...copyFlags,
     "link-port": integer({
       summary: "port that redirects shared links to this console; 0 disables it",
       default: 23_799n,
@@ -46,7 +49,9 @@ export default class ConsoleCommand extends BaseCommand<typeof ConsoleCommand> {
 
   protected async execute({ args, flags: values }: Call<typeof ConsoleCommand>): Promise<void> {
     const options = parseOptions(args, values);
-    await using session = await this.connect("report");
+    checkPointFlags(this.given);
+    if (values.write && this.readsCopy) throw badArguments("a snapshot or backup can only be read: omit --write");
+    await using session = await this.connectOrOpenCopy("report");
     const connect = values["no-contexts"] ? undefined : (context: NamedContext) => openContextSession(context, session);
     await runConsole(session, { separator: values.separator, canWrite: values.write, connect }, options);
   }

@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import type { Comparison, KeyDifference } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { copyFlags, copyText } from "../command-line/backup-flags.js";
 import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import { decodeFlags, parseDecoding } from "../output/decode-flag.js";
@@ -32,7 +33,8 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     "With only --dest-prefix or --no-dest-prefix, compares two prefixes of one cluster, both at the same revision.\n\n" +
     '--values adds a line diff below each key: "-" lines are from the source, and "+" lines are from the destination. JSON is\n' +
     "indented, and a binary value is described. With -w json, --values adds {source_value, dest_value} in base64,\n" +
-    "{source_value_text, dest_value_text} for readable values, and {diff}.";
+    `{source_value_text, dest_value_text} for readable values, and {diff}.\n\n${copyText}\n` +
+    "The snapshot or backup is the source. Without a destination, it is compared with the cluster's current state.";
   static override category = "transfer";
   static override isDestructive = false;
   static override examples = [
@@ -44,6 +46,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
   static override flags = {
     "allow-empty": Flags.boolean({ summary: "succeed even if no key has or had the prefix" }),
     at: atFlag,
+    ...copyFlags,
     ...decodeFlags,
     ...destinationFlags,
     ...moveFlags,
@@ -56,7 +59,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
   protected override readonly exitsLikeDiff = true;
 
   protected async execute({ args, flags: values }: Call<typeof DiffCommand>): Promise<void> {
-    const isHistorical = values.at !== "" || values.rev !== 0n;
+    const isHistorical = values.at !== "" || values.rev !== 0n || this.readsCopy;
     const move = parseKeyMove(values);
     const isRenamed = Buffer.compare(move.prefix, move.destPrefix) !== 0;
     const hasDestination = args.length > 0 || values["dest-context"] !== "" || !(isHistorical || isRenamed);
@@ -66,11 +69,12 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     const decoding = parseDecoding(values.decode);
     if (decoding !== undefined && !values.values) throw badArguments("--decode needs --values");
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
-    await using source = await this.connect("difference");
+    await using source = await this.connectOrOpenCopy("difference");
     const toText = values.values
       ? await (await import("../output/value-diff.js")).valueTextFor(source, decoding)
       : undefined;
-    await using other = hasDestination ? await openDestination(source, address, values) : undefined;
+    const openCluster = () => (this.readsCopy ? this.connect("difference") : undefined);
+    await using other = await (hasDestination ? openDestination(source, address, values) : openCluster());
     const plan = { ...move, withLeases: values.leases, revision: await resolveRevision(source), destRevision: 0n };
     const { checkKnown, checkReadable } = await import("../session/readable-keys.js");
     await checkReadable(source, move.prefix, "--prefix");
@@ -120,7 +124,8 @@ async function printDifference(session: Session, found: KeyDifference, toText: V
   const diff = diffValues(toText, key, { before: here?.value, after: there?.value });
   await session.print({ ...result, values: { source: here?.value, dest: there?.value, diff: diff.lines } });
   if (session.printer.format !== "simple") return;
-  await printReport(session, [{ text: (formatter) => indentedDiff(formatter, shownLines(diff), diff.note), data: {} }]);
+  const note = diff.summary ?? diff.note;
+  await printReport(session, [{ text: (formatter) => indentedDiff(formatter, shownLines(diff), note), data: {} }]);
 }
 
 function formatSummary({ state, done }: Comparison): string {

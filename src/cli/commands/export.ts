@@ -12,6 +12,7 @@ import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { copyFlags, copyText } from "../command-line/backup-flags.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
@@ -28,7 +29,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
     "object. The last line is a hash of the other lines, so that 'import' can detect edits.\n\n" +
     "The formats yaml, json, env and dir are for 'apply'. Their names are relative to --prefix, and keys with a lease are\n" +
     "left out. dir writes one file per key to a new or empty folder. If a format cannot hold a key, the export fails.\n" +
-    "A file that was exported with --layout or --depth must be applied with the same flag.";
+    `A file that was exported with --layout or --depth must be applied with the same flag.\n\n${copyText}`;
   static override category = "transfer";
   static override isDestructive = false;
   static override examples = [
@@ -40,6 +41,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
   static override flags = {
     "allow-empty": Flags.boolean({ summary: "succeed even if no key has or had the prefix" }),
     at: atFlag,
+    ...copyFlags,
     auth: Flags.boolean({ summary: "also export users and roles, without passwords" }),
     depth: Flags.string({
       summary: "write JSON values as maps and lists, for 'apply --depth'",
@@ -81,7 +83,7 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
       );
     if (file !== undefined && (format !== "jsonl" || !this.given.get("format"))) await checkTarget(file, format);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
-    await using session = await this.connect("summary");
+    await using session = await this.connectOrOpenCopy("summary");
     const plan = { ...values, rev: await resolveRevision(session) };
     const { checkKnown, checkReadable } = await import("../session/readable-keys.js");
     await checkReadable(session, prefix, "--prefix");

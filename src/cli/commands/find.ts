@@ -6,6 +6,7 @@ import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go/go-formats.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { copyFlags, copyText } from "../command-line/backup-flags.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import { printNote, printReport, type ReportItem } from "../output/report.js";
@@ -19,8 +20,9 @@ export default class Find extends BaseCommand<typeof Find> {
     "* matches any text within one level, and ** matches across levels. ? matches one character, [a-z] one in the set, and\n" +
     "[!a-z] one not in the set. \\ escapes the next character. Only keys with the pattern's literal prefix are read.\n" +
     "--value takes a JavaScript regular expression, in which ^ and $ match the start and end of a line.\n" +
+    "It searches a Kubernetes object both as YAML and as stored.\n" +
     "The exit code is 0 if a key matches, 1 if none does, and 2 or more on error.\n\n" +
-    "-w json prints {key, revision} per line. --value adds {match, line, line_number}.";
+    `-w json prints {key, revision} per line. --value adds {match, line, line_number}.\n\n${copyText}`;
   static override category = "keyValue";
   static override isDestructive = false;
   static override examples = [
@@ -31,6 +33,7 @@ export default class Find extends BaseCommand<typeof Find> {
   static override args = { pattern: Args.string({ required: true }), prefix: Args.string() };
   static override flags = {
     at: atFlag,
+    ...copyFlags,
     limit: integer({ summary: "maximum number of keys; 0 is no limit" }),
     rev: integer({ summary: "search at this revision; 0 is the latest" }),
     separator: Flags.string({ summary: "separator between the levels of a key", default: "/" }),
@@ -42,7 +45,7 @@ export default class Find extends BaseCommand<typeof Find> {
   protected async execute({ args, flags: values }: Call<typeof Find>): Promise<void> {
     const plan = await parsePlan(args, values);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
-    await using session = await this.connect("report");
+    await using session = await this.connectOrOpenCopy("report");
     const { Search: SearchClass } = await import("../../admin/keys/search.js");
     const { checkReadable } = await import("../session/readable-keys.js");
     await checkReadable(session, byteTextToBytes(plan.prefix + plan.pattern.start), "the start of the pattern");

@@ -6,6 +6,7 @@ import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
+import { copyFlags, copyText } from "../command-line/backup-flags.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
@@ -30,18 +31,18 @@ export const getFlags = {
 
 export default class Get extends BaseCommand<typeof Get> {
   static override summary = "Gets the key or a range of keys";
-  static override description = `Gets the key or a range of keys.\n\n${decodeText}`;
+  static override description = `Gets the key or a range of keys.\n\n${decodeText}\n\n${copyText}`;
   static override category = "keyValue";
   static override isDestructive = false;
   static override examples = ["litectl get foo", "litectl get --prefix /config/ -w json", "litectl get a c --limit 10"];
   static override args = { key: Args.string({ required: true }), range_end: Args.string() };
-  static override flags = { ...getFlags, at: atFlag, ...decodeFlags };
+  static override flags = { ...getFlags, at: atFlag, ...decodeFlags, ...copyFlags };
 
   protected async execute({ args, flags }: Call<typeof Get>): Promise<void> {
     const baseRequest = getRequest(args, flags);
     const resolveRevision = await this.revisionResolver({ revision: baseRequest.revision, at: flags.at });
     const decoding = parseDecoding(flags.decode);
-    await using session = await this.connect();
+    await using session = await this.connectOrOpenCopy();
     const { printer } = session;
     if (flags["count-only"] && printer.format !== "fields") {
       throw badArguments("--count-only is only for `--write-out=fields`");

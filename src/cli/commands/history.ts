@@ -6,6 +6,7 @@ import type { HistoryEntry } from "../../admin/keys/key-history.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { singleArgument } from "../command-line/argument-checks.js";
+import { backupPointFlags, checkPointFlags, copyFlags, copyText } from "../command-line/backup-flags.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
@@ -22,7 +23,7 @@ export default class History extends BaseCommand<typeof History> {
     '-w json prints {revision, change} per line. "change" is created, changed, deleted or compacted (older history is gone).\n' +
     'Puts add {version, value, lease}. If known, "time" (UTC) and "user" are included. "expired_lease" is the lease whose\n' +
     'expiry deleted the key. "uncertain" means that the leader\'s clock was wrong. --prefix adds {key, size, previous_size}.\n' +
-    "It has {value, previous_value, diff, summary} only with --values.";
+    `It has {value, previous_value, diff, summary} only with --values.\n\n${copyText}`;
   static override category = "keyValue";
   static override isDestructive = false;
   static override examples = [
@@ -32,6 +33,8 @@ export default class History extends BaseCommand<typeof History> {
   ];
   static override args = { key: Args.string({ required: true }) };
   static override flags = {
+    ...backupPointFlags,
+    ...copyFlags,
     ...decodeFlags,
     diff: Flags.boolean({ summary: "show a full line diff between consecutive values" }),
     "from-rev": integer({ summary: "show only the changes in this revision and later ones" }),
@@ -49,7 +52,8 @@ export default class History extends BaseCommand<typeof History> {
     if (this.given.has("values") && !flags.prefix) throw badArguments("--values requires --prefix");
     const decoding = parseDecoding(flags.decode);
     const findStart = await this.startResolver(flags);
-    await using session = await this.connect("report");
+    checkPointFlags(this.given);
+    await using session = await this.connectOrOpenCopy("report");
     if (flags.diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");
     const { historyReport, prefixHistoryReport } = await import("../output/change-lines.js");
     const { printNote } = await import("../output/report.js");

@@ -1,13 +1,13 @@
-/** `revert`: restores a key, or all keys with a prefix, to the values at an earlier revision. etcdctl has no such command. */
+/** `revert`: restores a key, several keys or a Kubernetes namespace to the values at an earlier revision. etcdctl has no such command. */
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { State } from "../../admin/keys/compare-and-swap.js";
-import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
-import type { BackupKeys } from "../backup/revert-from-backup.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { keyText } from "../../base/keys/keys.js";
 import { BaseCommand, type Call } from "../base-command.js";
-import { backupSourceFlags, tempDirFlag } from "../command-line/backup-flags.js";
-import { atFlag, integer } from "../command-line/flags.js";
+import { copyFlags } from "../command-line/backup-flags.js";
+import { atFlag, integer, list } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 
@@ -23,33 +23,36 @@ export default class Revert extends BaseCommand<typeof Revert> {
     "if the server accepts it as one transaction (by default 128 keys and 1.5 MiB), up to 16 MiB or the --max-request-bytes\n" +
     "that you pass. A larger revert runs in batches, and its summary shows the number of transactions. If keys change\n" +
     "concurrently, it skips them and exits with code 1.\n\n" +
-    "With --from-backup, the old keys are read from a backup, which is first restored into --temp-dir. --to and --at then\n" +
-    "name a point of the backup, and --until still names a revision of the cluster. The point is printed to stderr.\n\n" +
+    "--prefix and --pattern take several arguments. A pattern is a glob, as in 'find', and is reverted like a prefix.\n\n" +
+    "--namespace restores the missing objects of a Kubernetes namespace, and changes no existing one. It first prints a plan\n" +
+    "by kind, and what Kubernetes will not bring back. Its optional argument is the API server's --etcd-prefix.\n\n" +
+    "With --from-backup or --from-snapshot, the old keys are read from there. --to and --at then name a point of that source,\n" +
+    "and --until still names a revision of the cluster. A restored copy is kept in --temp-dir, unless you pass --no-keep.\n\n" +
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
-    'be kept, conflict, released, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
+    'be kept, conflict, released, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).\n' +
+    "--namespace first prints {kind, restore, exists, expires} for each kind, and {note}.";
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
   static override category = "keyValue";
   static override examples = [
     "litectl revert config/colour --to 41",
     "litectl revert --prefix config/ --at 14:00 --dry-run",
     "litectl revert --prefix config/ --at 14:02 --from-backup s3://bucket/prod --identity key.txt",
+    "litectl revert --pattern 'apps/*/replicas' --from-snapshot monday.db",
+    "litectl revert --namespace shop --at 14:00",
   ];
   static override args = { key: Args.string({ required: true }) };
   static override flags = {
     at: atFlag,
     "delete-new": Flags.boolean({ summary: "with --prefix, also delete keys created after the target revision" }),
     "dry-run": Flags.boolean({ summary: "show the changes without writing" }),
-    "from-backup": Flags.string({
-      summary: "read the old keys from the backup at s3://BUCKET/PREFIX or file:///PATH",
-      default: "",
-    }),
-    ...backupSourceFlags,
+    ...copyFlags,
+    namespace: list({ summary: "restore this deleted Kubernetes namespace with its objects" }),
     "no-leases": Flags.boolean({
       summary: "also restore keys that had a lease; deleted keys get no lease and never expire",
     }),
-    prefix: Flags.boolean({ summary: "revert all keys with this prefix" }),
+    pattern: Flags.boolean({ summary: "revert all keys that match these glob patterns" }),
+    prefix: Flags.boolean({ summary: "revert all keys with these prefixes" }),
     rev: integer({ summary: "same as --to" }),
-    "temp-dir": tempDirFlag,
     to: integer({ summary: "revision to revert to" }),
     until: integer({
       summary: "with --prefix, revert only the changes up to this revision, and skip keys changed after it",
@@ -58,86 +61,85 @@ export default class Revert extends BaseCommand<typeof Revert> {
   };
 
   protected async execute({ args, flags: values }: Call<typeof Revert>): Promise<void> {
-    const [name] = args;
-    const { prefix: isPrefix, "delete-new": deletesNew, at, until } = values;
-    if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
-      throw badArguments("'revert' takes one argument: the key or prefix");
-    if (deletesNew && !isPrefix) throw badArguments("--delete-new requires --prefix");
-    if (this.given.has("until") && !isPrefix) throw badArguments("--until requires --prefix");
-    if (this.given.has("rev") && this.given.has("to"))
-      throw badArguments("--rev is another name for --to: pass only one");
-    const backupFlag = ["identity", "timeline", "temp-dir"].find((flag) => this.given.has(flag));
-    if (backupFlag !== undefined && !this.given.has("from-backup"))
-      throw badArguments(`--${backupFlag} requires --from-backup`);
+    const { "dry-run": isDryRun, "delete-new": deletesNew, "no-leases": ignoresLeases, at, until } = values;
+    const mode = this.parseMode(args, values);
     const flag = this.given.has("rev") ? "rev" : "to";
     const to = values[flag];
     const resolveRevision = await this.revisionResolver({ revision: to, at, flag: `--${flag}` });
-    if (at === "" && to <= 0n)
+    if (at === "" && to <= 0n && (this.given.has(flag) || !this.given.has("from-snapshot")))
       throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
-    const key = byteTextToBytes(name);
-    if (this.given.has("from-backup")) return await this.revertFromBackup(key, { ...values, to });
-    await using session = await this.connectForRevert();
-    const revision = await resolveRevision(session);
-    if (this.given.has("until") && until <= revision)
+    // The cluster may have been restored since, so its revisions cannot be compared with those of a copy.
+    if (this.readsCopy && this.given.has("until") && until <= 0n)
+      throw badArguments("--until needs a revision of 1 or more");
+    const { parseSelector, selectKeys } = await import("../keys/revert-selection.js");
+    const names = mode === "namespace" ? [(args[0] ?? "/registry").replace(/\/?$/, "/")] : args;
+    const selectors = names.map((name) => parseSelector(name, mode === "pattern"));
+    const key = selectors[0]?.prefix ?? new Uint8Array();
+    const config = { ...(await this.sessionConfig("report")), sendsLargeRequests: true };
+    await using cluster = await this.connect("report", config);
+    await using copy = this.readsCopy ? await this.openCopy(cluster, key, { ...values, to }) : undefined;
+    const source = copy ?? cluster;
+    const revision =
+      (await resolveRevision(source)) ||
+      (await source.store.list("\0", { ...source.deadline(), keysOnly: true })).header.revision;
+    if (copy === undefined && this.given.has("until") && until <= revision)
       throw badArguments(`--until must be later than revision ${revision}`);
-    await revert(session, { key, revision }, values);
+    const { readKeyState, reportRevert } = await import("../keys/key-change-report.js");
+    if (mode === "key") {
+      const old = await readKeyState(source, key, revision);
+      if (old === undefined) await (await import("../session/readable-keys.js")).checkKnown(cluster, key);
+      return await revertOne(cluster, { key, old, isDryRun, ignoresLeases });
+    }
+    const origin = copy && (this.given.has("from-backup") ? ("backup" as const) : ("snapshot" as const));
+    const options = cluster.longDeadline();
+    const plan = { revision, origin, deletesNew, ignoresLeases, isDryRun, options, source: source.client };
+    if (mode === "namespace") {
+      const { revertNamespace } = await import("../keys/revert-namespace.js");
+      const scope = { ...plan, root: keyText(key), name: values.namespace.join(), cluster: cluster.client };
+      return await revertNamespace(cluster, scope, plan);
+    }
+    const { revertKeys } = await import("../../admin/keys/revert.js");
+    const selection = { ...(await selectKeys(selectors, { source, revision, cluster })), ...(until > 0n && { until }) };
+    await reportRevert(cluster, plan, (onCommit) => revertKeys(cluster.client, { ...plan, ...selection, onCommit }));
   }
 
-  private async revertFromBackup(key: Uint8Array, values: RevertFlags): Promise<void> {
-    const {
-      "from-backup": url,
-      "temp-dir": tempDir,
-      identity,
-      timeline,
-      at,
-      to: rev,
-      prefix: isPrefix,
-      until,
-    } = values;
-    // The cluster may have been restored since, so its revisions cannot be compared with those of the backup.
-    if (this.given.has("until") && until <= 0n) throw badArguments("--until needs a revision of 1 or more");
-    const { parseRevertSource, withBackupKeys } = await import("../backup/revert-from-backup.js");
-    const source = parseRevertSource({ url, tempDir, identity, timeline, at, rev });
-    await using session = await this.connectForRevert();
-    await withBackupKeys(session, { source, scope: { key, isPrefix, until } }, (backup) =>
-      revert(session, { key, revision: backup.revision, backup }, values),
-    );
+  /** Returns what the arguments select. Throws Failure (exit code 128). */
+  private parseMode(args: readonly string[], values: RevertFlags): "key" | "prefix" | "pattern" | "namespace" {
+    const modes = ["prefix", "pattern", "namespace"] as const;
+    const [mode = "key", other] = modes.filter((name) => this.given.has(name) && values[name] !== false);
+    if (other !== undefined)
+      throw badArguments(`\`--${mode}\` and \`--${other}\` cannot be set at the same time, choose one`);
+    if (mode === "namespace") {
+      if (!/^[a-z\d-]+$/.test(values.namespace.join()))
+        throw badArguments(`invalid name ${goQuote(values.namespace.join())} for --namespace: give one namespace`);
+      if (args.length > 1 || values["no-leases"])
+        throw badArguments("--namespace takes only the API server's prefix as an argument, and no --no-leases");
+    } else if (args.length === 0 || (mode === "key" && (args.length > 1 || args[0] === "")))
+      throw badArguments("'revert' takes one argument: the key or prefix; --prefix and --pattern also take several");
+    // An unset shell variable must not add all keys to the others.
+    else if (args.length > 1 && args.includes("")) throw badArguments(`one ${mode} is empty`);
+    const several = values["delete-new"] ? "delete-new" : this.given.has("until") ? "until" : undefined;
+    if (several !== undefined && mode !== "prefix" && mode !== "pattern")
+      throw badArguments(`--${several} requires --prefix or --pattern`);
+    if (this.given.has("rev") && this.given.has("to"))
+      throw badArguments("--rev is another name for --to: pass only one");
+    return mode;
   }
 
-  private async connectForRevert(): Promise<Session> {
-    return await this.connect("report", { ...(await this.sessionConfig("report")), sendsLargeRequests: true });
+  private async openCopy(cluster: Session, key: Uint8Array, values: RevertFlags): Promise<Session> {
+    const { to, until, timeline, "from-backup": url } = values;
+    const findTimeline = async (): Promise<string> => {
+      // This read reports a lost quorum, a missing permission or a compacted `until` before the download.
+      const probe = { key: key.length > 0 ? key : Uint8Array.of(0), keysOnly: true, revision: until };
+      const { header } = await cluster.raw.kv.range(probe, cluster.deadline());
+      const { chooseOwnTimeline } = await import("../backup/own-timeline.js");
+      return await chooseOwnTimeline(cluster, { url, timeline, clusterId: header?.clusterId ?? 0n });
+    };
+    return await this.connectOrOpenCopy("report", { rev: to, revisionFlag: "--to", findTimeline });
   }
 }
 
 type RevertFlags = Call<typeof Revert>["flags"];
-
-interface RevertTarget {
-  /** The key or the prefix. */
-  readonly key: Uint8Array;
-  readonly revision: bigint;
-  /** The source of the old keys. By default, they are read from the cluster's history. */
-  readonly backup?: BackupKeys;
-}
-
-async function revert(session: Session, { key, revision, backup }: RevertTarget, values: RevertFlags): Promise<void> {
-  const { "dry-run": isDryRun, "delete-new": deletesNew, "no-leases": ignoresLeases, until } = values;
-  const { readKeyState, revertPrefix } = await import("../keys/key-change-report.js");
-  if (!values.prefix) {
-    const old = backup === undefined ? await readKeyState(session, key, revision) : backup.one();
-    if (old === undefined) await (await import("../session/readable-keys.js")).checkKnown(session, key);
-    return await revertOne(session, { key, old, isDryRun, ignoresLeases });
-  }
-  await revertPrefix(session, {
-    prefix: key,
-    revision,
-    backupKeys: backup?.pages(),
-    ...(until > 0n ? { until } : {}),
-    deletesNew,
-    ignoresLeases,
-    isDryRun,
-    options: session.longDeadline(),
-  });
-}
 
 interface RevertOptions {
   readonly key: Uint8Array;

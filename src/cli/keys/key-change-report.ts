@@ -1,8 +1,7 @@
-/** Prints the diff and the outcome of a key change for `edit` and `revert`. Also implements `revert --prefix`. */
+/** Prints the diff and the outcome of a key change for `edit` and `revert`. Also reports a revert of several keys. */
 
 import { isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
-import { scanRange } from "../../admin/keys/ranges.js";
-import type { RevertPlan } from "../../admin/keys/revert.js";
+import type { Reverted } from "../../admin/keys/revert.js";
 import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
 import { editedForm } from "../../admin/values/one-line-json.js";
 import { readableText } from "../../admin/values/report-json.js";
@@ -11,7 +10,6 @@ import { onFatalSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, quietFailure } from "../failure.js";
 import { printReport, type TextFormatter } from "../output/report.js";
-import { checkKnown } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls } from "../terminal/control-characters.js";
@@ -89,24 +87,33 @@ export function paintedLine({ isHumanReadable }: Pick<Session, "isHumanReadable"
   return colour === undefined ? escapeControls(byteTextToBytes(line)) : styled(colour, line);
 }
 
+export interface RevertReport {
+  readonly revision: bigint;
+  /** Where the old keys are, if not in the cluster's history. */
+  readonly origin: "backup" | "snapshot" | undefined;
+  readonly isDryRun: boolean;
+  /** If false, the text has a line only for the keys that were skipped. */
+  readonly listsWrites?: boolean;
+}
+
 /**
- * Reverts a prefix, printing each key as it is processed and then a summary. Throws Failure (exit code 1) if a key changed concurrently.
+ * Runs a revert of several keys, printing each key as it is processed and then a summary. Throws Failure (exit code 1) if a key changed
+ * concurrently.
  */
-export async function revertPrefix(
+export async function reportRevert(
   session: Session,
-  { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
+  { revision: targetRevision, origin, isDryRun, listsWrites = true }: RevertReport,
+  run: (onCommit: (keys: number) => void) => AsyncIterable<Reverted>,
 ): Promise<void> {
-  const { describePartialRevert, revertKeys } = await import("../../admin/keys/revert.js");
+  const { describePartialRevert } = await import("../../admin/keys/revert.js");
   const committed = { keys: 0, transactions: 0 };
   const onCommit = (keys: number): void => {
     committed.keys += keys;
     committed.transactions++;
   };
-  const plan = { ...rest, range: scanRange(prefix), onCommit };
   // No transaction is in flight while a key is printed. At other times, one may commit after an interruption.
   let isPrinting = false;
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, released: 0, held: 0, taken: 0 };
-  const { isDryRun, revision: targetRevision } = plan;
   // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
   const advice = `To finish the revert, repeat the command with --to ${targetRevision}.`;
   using _ = reportingInterruption(() => {
@@ -114,9 +121,10 @@ export async function revertPrefix(
     if (!isDryRun) void writeError(`The revert was interrupted after ${done}. ${advice}`);
   });
   try {
-    for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
+    for await (const { key, before, after, outcome, revision } of run(onCommit)) {
       counts[outcome]++;
       const isDone = outcome === "written" || outcome === "deleted";
+      if (isDone && !listsWrites && session.printer.format === "simple") continue;
       const lines = isDone ? reportedLines(session, before?.value, after).filter((line) => !line.startsWith("@@")) : [];
       const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
       const text = (pen: TextFormatter): string => `${pen(key, "bold")}${outcomeNotes[outcome]}\n${shown}`;
@@ -129,9 +137,8 @@ export async function revertPrefix(
     if (progress !== undefined) await writeError(`${progress} ${advice}`);
     throw error;
   }
-  if (Object.values(counts).every((count) => count === 0)) await checkKnown(session, { prefix });
   if (session.printer.format === "simple") {
-    const target = `revision ${targetRevision}${plan.backupKeys === undefined ? "" : " of the backup"}`;
+    const target = `revision ${targetRevision}${origin === undefined ? "" : ` of the ${origin}`}`;
     const keys = `${formatCount(counts.written, "key")} restored to ${target}, and ${formatCount(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
     const verdict = isDryRun ? "Dry run: " : counts.conflict === 0 ? "OK, " : "";

@@ -44,13 +44,14 @@ function changeLine(formatter: TextFormatter, { kind, revision, lease, author }:
   return `revision ${revision}: ${formatter(kind, changeStyles[kind])}${name}${by}${leaseText}\n`;
 }
 
-/** Formats a line diff between two values, after decoding both for display. */
+/** Formats a line diff between two values, after decoding both for display. With `isShort`, a summary of the fields may replace it. */
 function valueChange(
   formatter: TextFormatter,
   view: PairView,
-  { before, after }: { before: Pair; after: Pair },
+  { before, after, isShort = false }: { before: Pair; after: Pair; isShort?: boolean },
 ): string {
   const diff = diffValues(textInView(view), after.key, { before: before.value, after: after.value });
+  if (isShort && diff.summary !== undefined) return formatter.block(Buffer.from(diff.summary));
   const lines = shownLines(diff).map((line) => paintLine(formatter, line));
   if (lines.length === 0 || diff.suggestsDecoding === true)
     lines.push(formatter(escapeToOneLine(Buffer.from(diff.note)), "dim"));
@@ -109,7 +110,9 @@ function eventText(
   const isDifference = prevKv !== undefined;
   return (
     line +
-    (isDifference ? valueChange(formatter, view, { before: prevKv, after: kv }) : formatter.block(view(kv).value))
+    (isDifference
+      ? valueChange(formatter, view, { before: prevKv, after: kv, isShort: true })
+      : formatter.block(view(kv).value))
   );
 }
 
@@ -178,7 +181,10 @@ function terminalText(formatter: TextFormatter, entry: PastChange, plan: History
   const { start, end } = headingParts(formatter, entry, timeText);
   if (entry.kind === "deleted") return `${start}${formatter(kind, changeStyles[kind])}${end}`;
   const [old, next] = [before, entry.value].map((value) => value && textInView(plan.view)(plan.key, value));
-  const summary = old === undefined || plan.withDifferences ? undefined : changeSummary(old, next ?? "");
+  const summary =
+    before === undefined || plan.withDifferences
+      ? undefined
+      : (plan.view.summarize?.(before, entry.value) ?? changeSummary(old ?? "", next ?? ""));
   if (summary !== undefined) return `${start}${formatter(Buffer.from(summary))}${end}`;
   return `${start}${formatter(kind, changeStyles[kind])}${end}${valueText(formatter, entry, plan)}`;
 }
@@ -234,7 +240,7 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
   const after = kind === "deleted" ? undefined : entry.value;
   const diff = plan.toText && diffValues(plan.toText, key, { before, after });
   const isUpdate = kind === "changed" && before !== undefined;
-  const summary = diff && isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
+  const summary = diff && isUpdate && !plan.withDifferences ? (diff.summary ?? summarizeDiff(diff.lines)) : undefined;
   const text = (formatter: TextFormatter): string => {
     const { start, end } = headingParts(formatter, entry, plan.isHumanReadable ? timeText : formatUtc);
     const what = `${formatter(kind, changeStyles[kind])} ${formatter(plan.isHex ? key : escapeToOneLine(key), "bold")}`;

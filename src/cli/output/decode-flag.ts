@@ -5,11 +5,11 @@ import type { Decoding, Pair } from "../../admin/values/decode-for-display.js";
 import { badFeature } from "../failure.js";
 import type { OutputSettings } from "./report.js";
 
-export const decodings: readonly Decoding[] = ["json", "k8s", "gzip", "none"];
+export const decodings: readonly Decoding[] = ["json", "yaml", "k8s", "k8s-all", "gzip", "none"];
 
 export const decodeFlags = {
   decode: Flags.string({
-    summary: "how to decode values: json, k8s, gzip or none; by default, a pipe gets raw values",
+    summary: "how to decode values: json, yaml, k8s, k8s-all, gzip or none; by default, a pipe gets raw values",
     default: "",
   }),
 };
@@ -17,11 +17,15 @@ export const decodeFlags = {
 /** The paragraph about `--decode` in command descriptions. */
 export const decodeText =
   "On a terminal, JSON is indented and a binary value is replaced by a description. --decode also works in a pipe: json\n" +
-  "indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON (fields outside the\n" +
-  "metadata are numbered, not named). Values in another format are not decoded.";
+  "indents, gzip decompresses, and none prints raw values. yaml and k8s show a Kubernetes object as kubectl does, in YAML\n" +
+  "or JSON, and k8s-all adds its managedFields. An encrypted object is described. Values in another format are not decoded.";
 
-/** Returns the key-value pair with its value converted for display. Throws Failure (exit code 1) if the value cannot be decompressed. */
-export type PairView = <Kv extends Pair>(pair: Kv) => Kv;
+export interface PairView {
+  /** Returns the key-value pair with its value converted for display. Throws Failure (exit code 1) if the value cannot be decompressed. */
+  <Kv extends Pair>(pair: Kv): Kv;
+  /** Summarizes a change by its fields. Present only if Kubernetes' objects are decoded. */
+  readonly summarize?: ((before: Uint8Array, after: Uint8Array) => string | undefined) | undefined;
+}
 
 /** Parses the value of `--decode`. Throws Failure (exit code 4) for an unknown decoding. */
 export function parseDecoding(flag: string): Decoding | undefined {
@@ -51,6 +55,18 @@ export async function pairView(
   const isWanted = readable === "always" || (output.isHumanReadable && !output.values.hex);
   const isReadable = isWanted && decoding !== "none";
   if (!isReadable && (decoding === undefined || decoding === "none")) return (pair) => pair;
-  const { shownValue } = await import("../../admin/values/decode-for-display.js");
-  return (pair) => ({ ...pair, value: shownValue(pair, decoding, isReadable) });
+  const { describeBinary, shownValue } = await import("../../admin/values/decode-for-display.js");
+  if (decoding !== "yaml" && decoding !== "k8s" && decoding !== "k8s-all")
+    return (pair) => ({ ...pair, value: shownValue(pair, decoding, isReadable) });
+  const { decodeObject, formatObject, summarizeObjects } = await import("../../admin/kubernetes/objects.js");
+  const { encryptionProvider } = await import("../../admin/kubernetes/protobuf.js");
+  // The separator lets kubectl read several objects from a pipe.
+  const start = decoding === "yaml" && !isReadable ? "---\n" : "";
+  const view = <Kv extends Pair>(pair: Kv): Kv => {
+    const object = decodeObject(pair.value);
+    if (object !== undefined) return { ...pair, value: Buffer.from(start + formatObject(object, decoding)) };
+    if (encryptionProvider(pair.value) === undefined) return { ...pair, value: shownValue(pair, "none", isReadable) };
+    return { ...pair, value: Buffer.from(`${start}(${describeBinary(pair.value)})`) };
+  };
+  return Object.assign(view, { summarize: summarizeObjects });
 }

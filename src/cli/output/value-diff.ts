@@ -1,4 +1,6 @@
 /** Line diffs of two values as they are displayed, for `watch`, `history` and `diff --values`. */
+
+import { isCbor, kubernetesEnvelope } from "../../admin/kubernetes/protobuf.js";
 import {
   type Decoding,
   DecompressionError,
@@ -6,7 +8,6 @@ import {
   isGzip,
   isText,
 } from "../../admin/values/decode-for-display.js";
-import { kubernetesObject } from "../../admin/values/kubernetes.js";
 import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { escapeControls, escapeToOneLine } from "../terminal/control-characters.js";
@@ -15,10 +16,11 @@ import { hexBytes } from "./etcdctl-text.js";
 import type { OutputSettings, TextFormatter } from "./report.js";
 
 /** Returns the text that represents a value in a diff. */
-export type ValueText = (key: Uint8Array, value: Uint8Array) => string;
+export type ValueText = ((key: Uint8Array, value: Uint8Array) => string) & Pick<PairView, "summarize">;
 
 export function textInView(view: PairView): ValueText {
-  return (key, value) => Buffer.from(view({ key, value }).value).toString();
+  const toText: ValueText = (key, value) => Buffer.from(view({ key, value }).value).toString();
+  return Object.assign(toText, { summarize: view.summarize });
 }
 
 /** Returns the text that stands in for a value that cannot be decompressed. Rethrows any other error. */
@@ -29,6 +31,8 @@ function describeFailure(value: Uint8Array, error: unknown): string {
 
 /** Returns a view that describes a value that cannot be decompressed, so that one such value does not end a listing. */
 export function withFailuresDescribed(view: PairView): PairView {
+  // A view of Kubernetes' objects decompresses nothing.
+  if (view.summarize !== undefined) return view;
   return (pair) => {
     try {
       return view(pair);
@@ -61,6 +65,8 @@ export interface ValueDiff {
   readonly note: string;
   /** Whether the note suggests a value for `--decode`. */
   readonly suggestsDecoding?: boolean;
+  /** The changed fields of a decoded Kubernetes object, if they are few. */
+  readonly summary?: string | undefined;
 }
 
 /** Compares two values of a key. Undefined stands for an absent value. Clear `hasDecodeFlag` if the command lacks `--decode`. */
@@ -80,13 +86,14 @@ export function diffValues(
   const decoding = hasDecodeFlag ? (missingDecoding(after, next) ?? missingDecoding(before, old)) : undefined;
   const advice = decoding === undefined ? [] : [`use --decode ${decoding} to compare the contents`];
   const remarks = [...(lines.length === 0 ? [describeHiddenChange(after, next)] : []), ...advice];
-  return { lines, note: remarks.length === 0 ? "" : `(${remarks.join("; ")})`, suggestsDecoding: advice.length > 0 };
+  const note = remarks.length === 0 ? "" : `(${remarks.join("; ")})`;
+  return { lines, note, suggestsDecoding: advice.length > 0, summary: toText.summarize?.(before, after) };
 }
 
 /** Returns the decoding that would show the content of a value whose `text` is only its description. */
 function missingDecoding(value: Uint8Array, text: string): Decoding | undefined {
   if (!text.startsWith("(binary, ") || text !== `(${describeBinary(value)})`) return undefined;
-  return isGzip(value) ? "gzip" : kubernetesObject(value) && "k8s";
+  return isGzip(value) ? "gzip" : kubernetesEnvelope(value) !== undefined || isCbor(value) ? "k8s" : undefined;
 }
 
 /** Describes a change to `value` that left the displayed `text` the same. */

@@ -1,26 +1,13 @@
 /** Checks what a command can read below a prefix. A listing shows the readable part; an export, a search or a comparison must be complete. */
 
-import { intervalToKeyRange, type KeyReader } from "../../admin/keys/ranges.js";
-import {
-  clipIntervals,
-  everything,
-  isEverything,
-  ReadablePart,
-  rangeText,
-  readableBy,
-} from "../../admin/keys/readable-keys.js";
+import { intervalToKeyRange } from "../../admin/keys/ranges.js";
+import { clipIntervals, everything, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
 import { byteText, goQuote } from "../../base/go/go-formats.js";
 import { type Interval, keyAfter, keyText, prefixInterval } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
-
-/** Returns a reader for the readable keys with a prefix. */
-export async function readerForPrefix(session: Session, prefix: Uint8Array): Promise<KeyReader> {
-  const intervals = await readableIntervals(session, prefixInterval(keyText(prefix)));
-  return isEverything(intervals) ? session.client : new ReadablePart(session.client, intervals);
-}
 
 /** Throws Failure (exit code 1) if the user may read only some keys with the prefix. `argument` is where the command takes a prefix. */
 export async function checkReadable(session: Session, prefix: Uint8Array, argument: string): Promise<void> {

@@ -64,7 +64,9 @@ export class Session implements AsyncDisposable, ConnectedCluster {
   readonly context: NamedContext | undefined;
   private readonly connection: Connection;
   /** Set in `litectl shell`, which keeps the client open for the next command. */
-  private readonly shellState: ShellState | undefined = currentShellState();
+  private shellState: ShellState | undefined = currentShellState();
+  /** Closes the snapshot or the backup that the session reads. */
+  private closeCopy: (() => void) | undefined;
   /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
   /** The `--debug` call log. */
@@ -104,6 +106,19 @@ export class Session implements AsyncDisposable, ConnectedCluster {
       log?.[Symbol.dispose]();
       throw error;
     }
+  }
+
+  /** Returns a session that reads a snapshot or a backup. It uses neither the context nor the credentials. */
+  static ofCopy(config: SessionConfig, connection: Connection, close: () => void): Session {
+    const values = { ...config.values, user: "", cert: "", "auth-jwt-token": "" };
+    const session = new Session({ ...config, values, context: undefined }, connection, undefined);
+    session.shellState = undefined;
+    session.closeCopy = close;
+    return session;
+  }
+
+  get isCopy(): boolean {
+    return this.closeCopy !== undefined;
   }
 
   /** The client, created on first use. Throws Failure (exit code 2) if there are no endpoints. */
@@ -252,6 +267,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
   async close(): Promise<void> {
     this.muteNotices();
     if (this.shellState === undefined) await this.openedClient?.close();
+    this.closeCopy?.();
     this.log?.[Symbol.dispose]();
   }
 

@@ -9,6 +9,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { BackupDefinition } from "../../../proto/gen/litecd/backup.js";
 import { ClientsDefinition } from "../../../proto/gen/litecd/clients.js";
 import { MoveDefinition } from "../../../proto/gen/litecd/move.js";
+import { SpaceDefinition } from "../../../proto/gen/litecd/space.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
@@ -224,6 +225,10 @@ export const backupMethods = {
 
 export const clientsMethods = {
   clientLoad: method(methodsOf(ClientsDefinition).clientLoad, "read", "irrelevant"),
+};
+
+export const spaceMethods = {
+  keyUsage: method(methodsOf(SpaceDefinition).keyUsage, "read"),
 };
 
 export const moveMethods = {

@@ -7,6 +7,7 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type * as backup from "../../../proto/gen/litecd/backup.js";
 import type * as clients from "../../../proto/gen/litecd/clients.js";
 import type * as move from "../../../proto/gen/litecd/move.js";
+import type * as space from "../../../proto/gen/litecd/space.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import type { CallOptions } from "../calls/options.js";
@@ -316,6 +317,12 @@ export interface RawClients extends RawUnaries<typeof clients.ClientsDefinition>
   ): Promise<clients.ClientLoadResponse>;
 }
 
+/** The RPC of litecd's `Space` service. On etcd and on litecd before 1.2.0, it rejects with an UnsupportedError. */
+export interface RawSpace extends RawUnaries<typeof space.SpaceDefinition> {
+  /** Returns the stored size and the number of changes of a page of keys, including deleted keys that still have a history. */
+  keyUsage(request: rpc.DeepPartial<space.KeyUsageRequest>, options?: CallOptions): Promise<space.KeyUsageResponse>;
+}
+
 /** The RPC of litecd's `Move` service. It requires the root role. On etcd, it rejects with an UnsupportedError. */
 export interface RawMove extends RawUnaries<typeof move.MoveDefinition> {
   /** Fences a cluster whose data has moved. `litectl make-mirror --cut-over` calls it. */
@@ -344,6 +351,8 @@ export interface RawClient {
   readonly backup: RawBackup;
   /** The `Clients` service: the load of each client. */
   readonly clients: RawClients;
+  /** The `Space` service: the space that each key takes. */
+  readonly space: RawSpace;
   /** The `Move` service: the fence after a cutover. */
   readonly move: RawMove;
   /** The `Election` service: server-side elections. */

@@ -15,6 +15,7 @@ import {
   lockMethods,
   maintenanceMethods,
   moveMethods,
+  spaceMethods,
   streamMethods,
   timesMethods,
   trustMethods,
@@ -58,6 +59,7 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     trust: unaries(calls, "trust", trustMethods),
     backup: unaries(calls, "backup", backupMethods),
     clients: unaries(calls, "clients", clientsMethods),
+    space: unaries(calls, "space", spaceMethods),
     move: unaries(calls, "move", moveMethods),
     watch: (request, options = {}) => {
       known.rawWatch.check(options);

@@ -26,6 +26,7 @@ import { handleFavourites } from "./handlers/favourites.js";
 import { compareWithRevision, getRevisionAt } from "./handlers/historical-reads.js";
 import { getChange, getHistory, getKey } from "./handlers/key-details.js";
 import { getLease, getTtls, listLeases, revokeLease } from "./handlers/leases.js";
+import { countUsage } from "./handlers/usage.js";
 import { getAccess, getWritePermission } from "./handlers/users-and-roles.js";
 import { Quorum } from "./quorum-fallback.js";
 import type { RequestContext, Scope } from "./request-context.js";
@@ -104,6 +105,7 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
 const readHandlers: HandlerTable = {
   level: listLevel,
   sizes: measureSizes,
+  usage: countUsage,
   previews: getPreviews,
   rights: getWritePermission,
   search,
@@ -135,6 +137,7 @@ const serializableReads = new Set<ApiMethod>([
 /** Reads that need a quorum. */
 const quorumReads = new Set<ApiMethod>([
   "history",
+  "usage",
   "change",
   "changes",
   "at",
@@ -190,6 +193,7 @@ async function getConsoleInfo(
     // authentication is disabled.
     user: isAll ? cluster.user : effectiveUser(cluster),
     canWrite,
+    isCopy: cluster.isCopy === true,
     whyReadOnly: config.whyReadOnly || (canWrite ? "" : "Your roles grant no write permission."),
     separator,
     limits: isAll ? undefined : readable.map(rangeText),

@@ -68,11 +68,10 @@ export class Clusters implements AsyncDisposable {
     const { cluster, separator, canWrite, connect } = this.options;
     const handlerOptions = { separator, downloads: this.downloads, sharedInfo: () => this.sharedInfo() };
     const readOnlyReason = canWrite ? "" : "To edit keys, start litectl console with --write.";
-    if (name === "")
-      return {
-        handlers: await createHandlers({ ...handlerOptions, cluster, whyReadOnly: readOnlyReason }),
-        connection: undefined,
-      };
+    if (name === "") {
+      const whyReadOnly = cluster.isCopy === true ? "A snapshot or backup can only be read." : readOnlyReason;
+      return { handlers: await createHandlers({ ...handlerOptions, cluster, whyReadOnly }), connection: undefined };
+    }
     const context = this.otherContexts().find((other) => other.name === name);
     if (context === undefined || connect === undefined) throw new InputError(`unknown context ${name}`);
     const protectedReason = `Context ${name} is protected. To edit its keys, run: litectl --context ${name} console --write`;

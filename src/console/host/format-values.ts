@@ -1,9 +1,9 @@
 /** Formats values for display: JSON, YAML, text, Kubernetes objects, gzip and hex dumps. Also flags values that look like secrets. */
 
 import { constants, gunzipSync } from "node:zlib";
+import { decodeObject, formatObject, summarizeObjects } from "../../admin/kubernetes/objects.js";
 import { changeSummary } from "../../admin/values/change-summary.js";
 import { describeBinary, gunzip, isGzip, isText, shownValue } from "../../admin/values/decode-for-display.js";
-import { kubernetesObject } from "../../admin/values/kubernetes.js";
 import { hasSecret } from "../../admin/values/secrets.js";
 import { detectSyntax, syntaxProblem } from "../../admin/values/syntax.js";
 import { humanSize } from "../../base/text/format-numbers.js";
@@ -31,7 +31,11 @@ export async function formatForDisplay(key: string, value: Uint8Array): Promise<
 
 /** Returns the field that makes the page mask a value, if one of the values looks like a secret. */
 export function secretFlag(key: string, ...values: readonly Uint8Array[]): Pick<ValuePreview, "isSecret"> {
-  return hasSecret(key, values) ? { isSecret: true } : {};
+  const objects = values.map(decodeObject).filter((object) => object !== undefined);
+  // Protobuf lacks the field names by which secrets are recognized.
+  const decoded = objects.map((object) => Buffer.from(formatObject(object, "k8s")));
+  const isSecret = objects.some(({ kind }) => kind === "Secret") || hasSecret(key, [...values, ...decoded]);
+  return isSecret ? { isSecret } : {};
 }
 
 async function formatContent(value: Uint8Array): Promise<DisplayValue> {
@@ -41,7 +45,7 @@ async function formatContent(value: Uint8Array): Promise<DisplayValue> {
     const text = syntax === "JSON" ? displayText(value) : raw;
     return { syntax: syntax ?? "text", about: `${syntax ?? "text"}, ${formatSize(value)}`, text, raw };
   }
-  const syntax = kubernetesObject(value) === undefined ? "hex" : "JSON";
+  const syntax = decodeObject(value) === undefined ? "hex" : "YAML";
   return { syntax, about: describeBinary(value), text: displayText(value), raw: undefined };
 }
 
@@ -51,9 +55,9 @@ async function detectLargeJson(text: string): Promise<"JSON" | undefined> {
 }
 
 function displayText(value: Uint8Array): string {
-  const decoding = isText(value) ? "json" : kubernetesObject(value) && "k8s";
-  if (decoding === undefined) return hexDump(value);
-  return Buffer.from(shownValue({ key: new Uint8Array(), value }, decoding, false)).toString();
+  if (isText(value)) return Buffer.from(shownValue({ key: new Uint8Array(), value }, "json", false)).toString();
+  const object = decodeObject(value);
+  return object === undefined ? hexDump(value) : formatObject(object, "yaml");
 }
 
 function formatSize(value: Uint8Array): string {
@@ -114,6 +118,8 @@ function unpackStart(value: Uint8Array): Uint8Array | undefined {
 
 /** A change gets a summary only if the old and new values together have at most this many bytes. */
 const summarizedBytesMax = 16 * 1024;
+/** The same limit for Kubernetes' objects, which are compared without a line diff. */
+const objectBytesMax = 128 * 1024;
 
 /** Returns a short summary of a change, if there is a short way to describe it. */
 export function summarizeChange(
@@ -123,8 +129,10 @@ export function summarizeChange(
   const [old, next] = [before, after].map((value) => {
     return value !== undefined && isGzip(value) ? gunzip(value, summarizedBytesMax) : value;
   });
-  if (typeof old !== "object" || typeof next !== "object" || old.length + next.length > summarizedBytesMax)
-    return { summary: undefined };
-  const summary = changeSummary(displayText(old), displayText(next));
+  if (typeof old !== "object" || typeof next !== "object") return { summary: undefined };
+  const bytes = old.length + next.length;
+  const summary =
+    (bytes > objectBytesMax ? undefined : summarizeObjects(old, next)) ??
+    (bytes > summarizedBytesMax ? undefined : changeSummary(displayText(old), displayText(next)));
   return summary === undefined ? { summary } : { summary, ...secretFlag(key, old, next) };
 }

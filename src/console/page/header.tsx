@@ -31,18 +31,20 @@ export function Header({ about, route, keys }: HeaderProps): JSX.Element {
   const { health, alerts } = useHealth();
   const routeFor = (view: Route["view"]): Route =>
     view === "keys" && route.view !== "keys" ? keys : { ...keyRoute(""), view };
+  const hidden = about.isCopy ? ["cluster", "clients"] : [];
+  const views = (Object.keys(viewNames) as Route["view"][]).filter((view) => !hidden.includes(view));
   return (
     <header>
       <div class="bar">
         <ClusterName about={about} />
         <nav aria-label="Views">
-          {(Object.keys(viewNames) as Route["view"][]).map((view) => (
+          {views.map((view) => (
             <a key={view} href={routeHash(routeFor(view))} {...(view === route.view ? { "aria-current": "page" } : {})}>
               {viewNames[view]}
             </a>
           ))}
         </nav>
-        <HealthLine health={health} worst={alerts[0]} />
+        {about.isCopy ? <p class="note">Not a running cluster</p> : <HealthLine health={health} worst={alerts[0]} />}
       </div>
       <Banner alerts={alerts} />
     </header>

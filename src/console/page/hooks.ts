@@ -10,6 +10,7 @@ export const AboutContext = createContext<ConsoleInfo>({
   place: "",
   user: "",
   canWrite: false,
+  isCopy: false,
   separator: "/",
   limits: undefined,
   context: undefined,

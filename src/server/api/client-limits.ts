@@ -16,7 +16,7 @@ function isHealthCheck({ key, rangeEnd }: RangeRequest): boolean {
 }
 
 export function limitClients(services: Services, guard: Guard): Services {
-  const { kv, lease, lock, election } = services;
+  const { kv, lease, lock, election, space } = services;
   const admit = async (context: CallContext): Promise<void> => {
     // A call with invalid credentials is limited by its address. Its handler then reports the error, in etcd's order of checks.
     await guard.caller(context).catch((error: unknown) => {
@@ -49,6 +49,7 @@ export function limitClients(services: Services, guard: Guard): Services {
         }
       },
     },
+    space: { ...space, keyUsageEncoded: limited(space.keyUsageEncoded) },
     lease: { ...lease, leaseGrant: limited(lease.leaseGrant) },
     lock: { ...lock, lock: limited(lock.lock) },
     election: { ...election, campaign: limited(election.campaign), proclaim: limited(election.proclaim) },

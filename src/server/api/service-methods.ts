@@ -7,6 +7,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { BackupDefinition } from "../../../proto/gen/litecd/backup.js";
 import { ClientsDefinition } from "../../../proto/gen/litecd/clients.js";
 import { MoveDefinition } from "../../../proto/gen/litecd/move.js";
+import { SpaceDefinition } from "../../../proto/gen/litecd/space.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
@@ -35,4 +36,5 @@ export const serviceMethods: Readonly<Record<keyof Services, Readonly<Record<str
   backup: methodsOf(BackupDefinition),
   clients: methodsOf(ClientsDefinition),
   move: methodsOf(MoveDefinition),
+  space: methodsOf(SpaceDefinition),
 };

@@ -15,6 +15,7 @@ import { createLock } from "./lock.js";
 import { createHealth, createMaintenance, ServingStatus } from "./maintenance.js";
 import { createMove } from "./move.js";
 import { createTimes } from "./revision-timestamps.js";
+import { createSpace } from "./space.js";
 import { unmanagedTrust } from "./trust.js";
 import type { Services } from "./types.js";
 import { createWatch } from "./watch.js";
@@ -41,5 +42,6 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
     backup: createBackup(deps),
     clients: createClients(deps),
     move: createMove(deps),
+    space: createSpace(deps),
   });
 }

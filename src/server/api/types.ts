@@ -11,6 +11,7 @@ import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import type * as backup from "../../../proto/gen/litecd/backup.js";
 import type * as clients from "../../../proto/gen/litecd/clients.js";
 import type * as move from "../../../proto/gen/litecd/move.js";
+import type * as space from "../../../proto/gen/litecd/space.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { noBytes } from "../../../proto/no-bytes.js";
@@ -66,6 +67,10 @@ export interface LeaseHandlers extends Handlers<rpc.LeaseDefinition> {
   leaseLeasesEncoded: Unary<rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse | Encoded>;
 }
 
+export interface SpaceHandlers extends Handlers<space.SpaceDefinition> {
+  keyUsageEncoded: Unary<space.KeyUsageRequest, space.KeyUsageResponse | Encoded>;
+}
+
 export type ClusterHandlers = Handlers<rpc.ClusterDefinition>;
 export type MaintenanceHandlers = Handlers<rpc.MaintenanceDefinition>;
 export type AuthHandlers = Handlers<rpc.AuthDefinition>;
@@ -94,6 +99,7 @@ export interface Services {
   readonly backup: BackupHandlers;
   readonly clients: ClientsHandlers;
   readonly move: MoveHandlers;
+  readonly space: SpaceHandlers;
 }
 
 /** Limits that the services enforce, all set by flags. */

@@ -4,7 +4,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { CallAccount, ConnectionAccount, KeyRange, Probe } from "../../serving/grpc/accounts.js";
 import type { ClientTable, Share } from "./client-table.js";
 import { CallLimiter, type LimitedRequest, type OnLimited } from "./limits.js";
-import type { PrefixTable } from "./prefix-table.js";
+import { type PrefixTable, ScannedPrefixes, spansPrefixes } from "./prefix-table.js";
 import { type Access, accessesOf, type Branch, hasAccess, isWrite, type MethodKind } from "./request-summary.js";
 import { estimatedMs, noUsage } from "./usage.js";
 
@@ -138,6 +138,8 @@ class AccountedCall implements CallAccount {
   private readUs = 0;
   private limiter: CallLimiter | undefined;
   private hasEnded = false;
+  /** The keys that were read, if the request is a range that spans several prefixes. */
+  private scanned: ScannedPrefixes | undefined;
 
   constructor(ledger: Ledger, connection: AccountedConnection, method: MethodKind, share: Share | undefined) {
     this.ledger = ledger;
@@ -200,6 +202,13 @@ class AccountedCall implements CallAccount {
     this.newReadUs += durationUs;
     this.readUs += durationUs;
     if (this.newReadUs >= unrecordedUsMax || this.share === undefined || this.hasEnded) this.flush();
+  }
+
+  readPairs(pairs: Parameters<CallAccount["readPairs"]>[0]): void {
+    const [range] = accessesOf(this.method, this.request, "both");
+    if (range === undefined || !spansPrefixes(range)) return;
+    this.scanned ??= new ScannedPrefixes();
+    for (const [key, bytes] of pairs()) this.scanned.add(key, bytes);
   }
 
   addCost(durationMs: number): void {
@@ -297,7 +306,7 @@ class AccountedCall implements CallAccount {
     this.newCalls = this.newErrors = this.newReceivedBytes = this.newSentBytes = this.newReadUs = this.newOtherUs = 0;
     const weight = this.request === undefined ? 0 : prefixes.sample(nowMs, costMs, share.row.meter.periodCalls);
     if (weight === 0) return share;
-    accesses ??= accessesOf(method, this.request, "both");
+    accesses ??= this.scanned?.accesses() ?? accessesOf(method, this.request, "both");
     prefixes.add(accesses, {
       sender: share.row,
       requests: weight * newCalls,

@@ -1,6 +1,6 @@
 /** The key prefixes with the highest recent cost, in a table of a fixed size. */
 import type { PrefixUsage } from "../../../proto/gen/litecd/clients.js";
-import { keyBytes, topLevelPrefix } from "../../base/keys/keys.js";
+import { isOpenEnd, keyBytes, prefixInterval, topLevelPrefix } from "../../base/keys/keys.js";
 import { type Access, shortKey } from "./request-summary.js";
 import { periodAt, recentSeconds } from "./usage.js";
 
@@ -76,15 +76,16 @@ export class PrefixTable {
     return this.random < 0x4000_0000 / sampling.oneIn ? sampling.oneIn : 0;
   }
 
-  /** Divides a charge evenly among the keys of a request. A range counts for the prefix of its first key. */
-  add(accesses: readonly Access[], { sender, requests, bytes, costMs }: PrefixCharge): void {
-    const costEachMs = costMs / accesses.length;
+  /** Divides a charge among the keys of a request, evenly unless they have a share. A range counts for the prefix that contains it. */
+  add(accesses: readonly SharedAccess[], { sender, requests, bytes, costMs }: PrefixCharge): void {
     for (const access of accesses) {
+      const { share = 1 / accesses.length } = access;
+      const costEachMs = costMs * share;
       const key = shortKey(access.key);
-      const entry = this.entry(topLevelPrefix(key));
+      const entry = this.entry(containingPrefix(access));
       if (access.isWrite) entry.writes += requests;
       else entry.reads += requests;
-      entry.bytes += bytes / accesses.length;
+      entry.bytes += bytes * share;
       entry.costMs += costEachMs;
       // The start of a range is no hot key, and often no key at all.
       entry.key.vote(access.rangeEnd.length === 0 ? key : undefined, costEachMs);
@@ -129,6 +130,49 @@ export class PrefixTable {
     this.previous = period === this.period + 1 ? this.current : new Map();
     this.current = new Map();
     this.period = period;
+  }
+}
+
+type SharedAccess = Access & { readonly share?: number };
+
+/** Returns the longest counted prefix that contains a key or a range. A NUL byte stands for all keys. */
+function containingPrefix({ key, rangeEnd }: Access): string {
+  let prefix = topLevelPrefix(shortKey(key));
+  if (rangeEnd.length === 0) return prefix;
+  const end = shortKey(rangeEnd);
+  while (prefix !== "" && (isOpenEnd(rangeEnd) || end > (prefixInterval(prefix).end ?? end)))
+    prefix = prefix.slice(0, prefix.slice(0, -1).lastIndexOf("/") + 1);
+  return prefix || "\0";
+}
+
+/** Whether a range continues beyond the prefix of its first key, as the later pages of a scan do. */
+export function spansPrefixes(range: Access): boolean {
+  const prefix = containingPrefix(range);
+  return prefix === "\0" || prefix !== topLevelPrefix(shortKey(range.key));
+}
+
+/** Further prefixes of one range count for all keys. */
+const scannedPrefixesMax = 64;
+
+/** The bytes that one range has read under each prefix. */
+export class ScannedPrefixes {
+  private readonly bytes = new Map<string, number>();
+  private total = 0;
+
+  add(key: Uint8Array, bytes: number): void {
+    const own = topLevelPrefix(shortKey(key));
+    const prefix = this.bytes.has(own) || this.bytes.size < scannedPrefixesMax ? own : "\0";
+    this.bytes.set(prefix, (this.bytes.get(prefix) ?? 0) + bytes);
+    this.total += bytes;
+  }
+
+  /** Returns undefined if the range has read nothing. */
+  accesses(): readonly SharedAccess[] | undefined {
+    if (this.total === 0) return undefined;
+    return Array.from(this.bytes, ([prefix, bytes]) => {
+      const key = keyBytes(prefix);
+      return { key, rangeEnd: key, isWrite: false, share: bytes / this.total };
+    });
   }
 }
 

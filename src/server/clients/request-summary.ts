@@ -27,12 +27,12 @@ export interface MethodKind {
 
 /** Any other method is a write, so that a new one is in the access log by default. */
 const reads =
-  /^(?:Range.*|Txn|Watch|LeaseKeepAlive|LeaseTimeToLive|LeaseLeases|Alarm|Hash.*|Snapshot|Authenticate|Leader|Observe|Check|RevisionAt|Moments|ClientLoad|.*(?:Status|Get|List))$/;
+  /^(?:Range.*|Txn|Watch|LeaseKeepAlive|LeaseTimeToLive|LeaseLeases|Alarm|Hash.*|Snapshot|Authenticate|Leader|Observe|Check|RevisionAt|Moments|KeyUsage|ClientLoad|.*(?:Status|Get|List))$/;
 const openEnded = /^(?:Watch|LeaseKeepAlive|Snapshot|Lock|Campaign|Observe)$/;
 
 export function methodKind(path: string): MethodKind {
   const name = path.slice(path.lastIndexOf("/") + 1);
-  const hasKey = /^(?:Range|RangeStream|Put|DeleteRange|Unlock|Moments)$/.test(name);
+  const hasKey = /^(?:Range|RangeStream|Put|DeleteRange|Unlock|Moments|KeyUsage)$/.test(name);
   const keyField = hasKey ? "key" : /^(?:Lock|Campaign|Leader|Observe)$/.test(name) ? "name" : undefined;
   const isOpenEnded = openEnded.test(name);
   const isStream = isOpenEnded || name === "RangeStream";

@@ -67,6 +67,7 @@ export const gatewayPaths: ReadonlyMap<string, string> = new Map([
   ["/v3/times/revisionat", "/litecdpb.Times/RevisionAt"],
   ["/v3/times/moments", "/litecdpb.Times/Moments"],
   ["/v3/backup/status", "/litecdpb.Backup/BackupStatus"],
+  ["/v3/space/keys", "/litecdpb.Space/KeyUsage"],
   ["/v3/clients/load", "/litecdpb.Clients/ClientLoad"],
 ]);
 

@@ -6,9 +6,7 @@ export type { Identity } from "../raft-log/types.js";
 export { createScratchDirectory } from "../sqlite/data-directory-files.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 export {
-  openRestoredState,
   type RestoredBackup,
-  type RestoredState,
   restoreBackupToDirectory,
   restoreBackupToFile,
 } from "./backup/destinations.js";
@@ -29,3 +27,4 @@ export {
   snapshotStatus,
   verifySnapshot,
 } from "./snapshot-status.js";
+export { type CopyOptions, type OpenState, openRestoredState, openSnapshotState } from "./state-copies.js";

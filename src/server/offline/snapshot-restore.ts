@@ -48,8 +48,7 @@ export interface RestoreOptions extends NewMember {
 export async function restoreSnapshot(options: RestoreOptions): Promise<Identity> {
   const target = new NewDirectory(options);
   try {
-    await copyState(target, options);
-    assertSound(join(target.dir, firstStateFile), options.snapshot);
+    await copySoundState(target, options);
     return await finishMember(target, options);
   } catch (error) {
     target.discard();
@@ -57,8 +56,16 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Identity
   }
 }
 
-/** Locks the new directory, and copies or converts the snapshot into its first state file. */
-async function copyState(target: NewDirectory, options: RestoreOptions): Promise<void> {
+type CopyTarget = Pick<NewDirectory, "dir" | "lock">;
+type CopySource = Pick<RestoreOptions, "snapshot" | "hashCheck" | "signal" | "onProgress">;
+
+/** Locks the new directory, copies or converts the snapshot into its first state file, and upgrades and checks that file. */
+export async function copySoundState(target: CopyTarget, source: CopySource): Promise<void> {
+  await copyState(target, source);
+  assertSound(join(target.dir, firstStateFile), source.snapshot);
+}
+
+async function copyState(target: CopyTarget, options: CopySource): Promise<void> {
   const { snapshot, hashCheck, signal } = options;
   const path = join(target.dir, firstStateFile);
   const onProgress = (doneBytes: number, totalBytes: number): void => {

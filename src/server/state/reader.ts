@@ -5,6 +5,7 @@
 
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { Moved } from "../../../proto/gen/internal/command.js";
+import type { KeyUsageRequest, KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import { invariant } from "../../base/invariant.js";
 import {
   type AccessRequest,
@@ -22,6 +23,7 @@ import type { CounterValues } from "./counters.js";
 import type { StateSource } from "./file/state-tables.js";
 import { forEachEtcdEntry } from "./kv/etcd-entries.js";
 import { attachedKeys } from "./kv/key-pages.js";
+import { keyUsage } from "./kv/key-usage.js";
 import { isLongRead } from "./kv/long-read-estimate.js";
 import { range, rangeChunk } from "./kv/range.js";
 import { ResponseBudget } from "./kv/response-budget.js";
@@ -115,6 +117,13 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => {
       if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return rangeChunk(this.#store, this.#counters, request, bytesMax);
+    });
+  }
+
+  keyUsage(request: KeyUsageRequest, caller: Caller = serverCaller): Omit<KeyUsageResponse, "header"> {
+    return this.#store.read(() => {
+      if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
+      return keyUsage(this.#store, this.#counters, request);
     });
   }
 

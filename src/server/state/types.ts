@@ -6,6 +6,7 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { Command, Moved } from "../../../proto/gen/internal/command.js";
+import type { KeyUsageRequest, KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
@@ -211,6 +212,7 @@ export type WholeRead =
   | { readonly kind: "txn"; readonly request: TxnRequest; readonly bytesMax?: number | undefined }
   /** {@link StateReader.measureWrite}. The result has only `cost`. */
   | { readonly kind: "cost"; readonly request: TxnRequest }
+  | { readonly kind: "usage"; readonly request: KeyUsageRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** Lists all leases. The leases whose IDs are in `order` come first. */
   | { readonly kind: "leases"; readonly order: BigInt64Array };
@@ -357,6 +359,8 @@ export interface StateReader {
    * millisecond within the second.
    */
   revisionAt(seconds: number, milliseconds?: number): RevisionAtTime;
+  /** Counts the space of a page of keys, with their history. Throws WireError FutureRev or Compacted. */
+  keyUsage(request: KeyUsageRequest, caller?: Caller): Omit<KeyUsageResponse, "header">;
   /** Returns the timestamp and author of a revision, provided that the revision changed a key in the requested range. */
   timestamp(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;

@@ -2,9 +2,11 @@
  * Encodes large responses on the worker thread that produced them, so that only the bytes are transferred to the main thread. Cloning and
  * encoding a million key-value pairs would block the main thread for seconds.
  */
+
 import { encoded } from "../../../proto/encoded.js";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import { Code, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth/auth-types.js";
 import { orderLeases } from "../state/kv/long-read-estimate.js";
@@ -47,6 +49,10 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
     case "cost": {
       const cost = reader.measureWrite(read.request, caller);
       return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0, cost };
+    }
+    case "usage": {
+      const list = encode(KeyUsageResponse, reader.keyUsage(read.request, caller));
+      return { revision: reader.revision(), head: noFields, list, items: 0 };
     }
     case "leaseKeys": {
       const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];

@@ -29,6 +29,8 @@ export interface CallAccount {
   /** Records the verified user, or that the call has none. Until then, a call belongs to the previous user of its connection. */
   identified(user: string | undefined): void;
   addReadTime(durationMs: number): void;
+  /** Reports a part of a range's result. `pairs` is called only if the request's start does not show whose keys are read. */
+  readPairs(pairs: () => Iterable<readonly [key: Uint8Array, bytes: number]>): void;
   /** Adds work other than reading. */
   addCost(durationMs: number): void;
   leaseGranted(id: bigint): void;

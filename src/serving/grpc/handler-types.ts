@@ -1,7 +1,7 @@
 /** Types of RPC handlers. A handler is a plain function of a request and its context, and does not depend on the transport. */
 
 import type { Owner } from "../../base/async/fair-queue.js";
-import { type OutgoingBytes, toBytes } from "../../http2/outgoing-bytes.js";
+import type { OutgoingBytes } from "../../http2/outgoing-bytes.js";
 import type { CallAccount } from "./accounts.js";
 
 /**
@@ -71,6 +71,7 @@ export class Encoded {
 
   /** Produces the first `count` chunks, or all of them. */
   produce(count?: number): Uint8Array[] {
-    return this.chunks.slice(0, count).map(toBytes);
+    // Importing `toBytes` would split its module out of the bundle of the transport, which every `litectl` call loads.
+    return this.chunks.slice(0, count).map((chunk) => ("produce" in chunk ? chunk.produce() : chunk));
   }
 }

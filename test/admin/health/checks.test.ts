@@ -13,6 +13,7 @@ import {
   dayMs,
   failed,
   hash,
+  hotspot,
   managed,
   member,
   metrics,
@@ -456,13 +457,12 @@ describe("the checks", () => {
     });
   });
 
-  it("report no prefixes that are larger than the store", () => {
-    const largest = known([
-      { prefix: "/a/", bytes: 3e9 },
-      { prefix: "/b/", bytes: 1e9 },
-    ]);
-    const [finding] = diagnose(cluster([maintained(1, { dbSizeInUse: 1_800_000_000n })], { largest })).findings;
-    expect(finding?.meaning).toContain("/a/ (about 1.4 GB) and /b/ (about 450 MB)");
+  it("name no prefix if the count did not finish", () => {
+    const hotspots = unknown("timeout");
+    const [finding] = diagnose(cluster([maintained(1, { dbSizeInUse: 1_800_000_000n })], { hotspots })).findings;
+    expect(finding?.meaning).toMatch(
+      /refuses writes. To see what fills the store, run 'litectl tree --sort history'.$/,
+    );
     expect(finding?.help).toMatch(/run 'litectl compaction \d+', which discards all history, and 'litectl defrag/);
   });
 
@@ -708,17 +708,17 @@ describe("the report", () => {
 
   it("suggests only steps that work without a quorum, and names the largest prefixes", () => {
     const errors = ["memberID:1 alarm:NOSPACE "];
-    const largest = known([
-      { prefix: "jobs/", bytes: 24_000_000 },
-      { prefix: "my app/", bytes: 1_000 },
-    ]);
+    const [total, jobs, app] = [hotspot("", 25e6, 2000), hotspot("jobs/", 24e6, 100), hotspot("my app/", 1000, 1900)];
+    const hotspots = known({ measure: "stored" as const, total, largest: [jobs, app], busiest: [app] });
     const alone = member(1, { read: unknown("timeout"), status: status(1, { errors, dbSizeInUse: 25_000_000n }) });
-    const { findings } = diagnose(cluster([alone, silent(2), silent(3, { name: "" })], { largest }));
+    const { findings } = diagnose(cluster([alone, silent(2), silent(3, { name: "" })], { hotspots }));
     const advised = findings.map(({ help }) => help).join("\n");
     expect(advised).toContain("--force-new-cluster");
     expect(advised).not.toMatch(/member remove|compaction|disarm/);
     expect(findings.find(({ name }) => name === "alarm")?.meaning).toContain(
-      "including their history, are jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); see 'litectl tree --sort history'.",
+      "As stored, the keys and their history take 25 MB, 1.0 kB of it live. " +
+        "The largest parts are jobs/ (24 MB, 1.0 kB of it live) and 'my app/' (1.0 kB, 1.0 kB of it live). " +
+        "Of 2,000 changes since the last compaction, the most are in 'my app/' (1,900).",
     );
   });
 

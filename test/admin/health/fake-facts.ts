@@ -75,7 +75,7 @@ export function cluster(members: readonly MemberFacts[], change: Partial<Facts> 
     unreachableEndpoints: [],
     leases: known(3),
     writes: known(true),
-    largest: undefined,
+    hotspots: undefined,
     keys: undefined,
     ownCertificate: undefined,
     ...change,
@@ -116,4 +116,8 @@ export function clientCertificate(source: "issued" | "connection", leftDays: num
     `litecd_client_certificate_expiry_timestamp_seconds{source="${source}"} ${(nowMs + leftDays * dayMs) / 1_000}`,
     `litecd_client_certificate_lifetime_seconds{source="${source}"} ${(365 * dayMs) / 1_000}`,
   ].join("\n");
+}
+
+export function hotspot(name: string, historyBytes: number, changes: number) {
+  return { kind: "prefix", name, keys: 1, bytes: 1, liveBytes: 1_000, historyBytes, changes } as const;
 }

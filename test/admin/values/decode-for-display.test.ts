@@ -1,12 +1,14 @@
 /** Tests how values are shown on a terminal and with `--decode`. */
+
 import { gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
-import { type Decoding, shownValue } from "../../../src/admin/values/decode-for-display.js";
+import { decodeObject } from "../../../src/admin/kubernetes/objects.js";
+import { type PlainDecoding, shownValue } from "../../../src/admin/values/decode-for-display.js";
 import { indentedJson } from "../../../src/admin/values/one-line-json.js";
 import { parseDecoding } from "../../../src/cli/output/decode-flag.js";
 import { configMap, field, small, zipped } from "./sample-values.js";
 
-function shown(value: string | Uint8Array, decoding?: Decoding, isReadable = false): string {
+function shown(value: string | Uint8Array, decoding?: PlainDecoding, isReadable = false): string {
   return Buffer.from(shownValue({ key: Buffer.from("k"), value: Buffer.from(value) }, decoding, isReadable)).toString();
 }
 const readable = (value: string | Uint8Array): string => shown(value, undefined, true);
@@ -38,28 +40,13 @@ describe("a value on a terminal", () => {
 });
 
 describe("--decode", () => {
-  it("shows a Kubernetes object with named metadata fields and numbered other fields", () => {
-    expect(JSON.parse(shown(configMap, "k8s"))).toEqual({
-      apiVersion: "v1",
-      kind: "ConfigMap",
-      metadata: {
-        name: "web-1",
-        namespace: "shop",
-        creationTimestamp: "1970-01-01T00:01:00Z",
-        labels: { app: "web" },
-        finalizers: ["keep"],
-      },
-      fields: { 2: { 1: "port", 2: "80" }, 4: 1 },
-    });
-  });
-
   it("decompresses gzip, and formats the result on a terminal", () => {
     expect(shown(zipped, "gzip")).toBe('{"a":1}');
     expect(shown(zipped, "gzip", true)).toBe('{\n  "a": 1\n}');
   });
 
   it("leaves a value in another format unchanged", () => {
-    for (const decoding of ["json", "gzip", "k8s", "none"] as const) expect(shown("a: 1\n", decoding)).toBe("a: 1\n");
+    for (const decoding of ["json", "gzip", "none"] as const) expect(shown("a: 1\n", decoding)).toBe("a: 1\n");
   });
 
   it("reports which value failed to decompress, and why", () => {
@@ -71,7 +58,9 @@ describe("--decode", () => {
   });
 
   it("rejects an unknown decoding", () => {
-    expect(() => parseDecoding("yaml")).toThrow('unknown --decode "yaml": expected json, k8s, gzip or none');
+    expect(() => parseDecoding("xml")).toThrow(
+      'unknown --decode "xml": expected json, yaml, k8s, k8s-all, gzip or none',
+    );
   });
 });
 
@@ -95,6 +84,6 @@ describe("indented JSON", () => {
     let message: Buffer = field(1, "x");
     for (let depth = 0; depth < 2_000; depth++) message = field(1, message);
     const object = Buffer.concat([Buffer.from("k8s\0"), field(1, field(2, "K")), field(2, field(2, message))]);
-    expect(JSON.parse(shown(object, "k8s"))).toMatchObject({ kind: "K", metadata: {} });
+    expect(decodeObject(object)).toMatchObject({ kind: "K", fields: { 2: { 1: {} } } });
   });
 });

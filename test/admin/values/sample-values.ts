@@ -16,6 +16,16 @@ export function small(number: number, value: number): Buffer {
   return Buffer.from([number << 3, value]);
 }
 
+/** Returns an object of a built-in kind, as the Kubernetes API server stores it. */
+export function stored(apiVersion: string, kind: string, ...fields: readonly Uint8Array[]): Buffer {
+  const type = field(1, field(1, apiVersion), field(2, kind));
+  return Buffer.concat([Buffer.from("k8s\0"), type, field(2, ...fields), field(3, ""), field(4, "")]);
+}
+
+export function deployment(replicas: number, generation = 1): Buffer {
+  return stored("apps/v1", "Deployment", field(1, field(1, "web"), small(7, generation)), field(2, small(1, replicas)));
+}
+
 const metadata = field(
   1,
   field(1, "web-1"),
@@ -28,13 +38,7 @@ const metadata = field(
   field(17, field(1, "kubectl")),
 );
 
-/** A ConfigMap with the entry "port", as the Kubernetes API server stores it. */
-export const configMap = Buffer.concat([
-  Buffer.from("k8s\0"),
-  field(1, field(1, "v1"), field(2, "ConfigMap")),
-  field(2, metadata, field(2, field(1, "port"), field(2, "80")), small(4, 1)),
-  field(3, ""),
-  field(4, ""),
-]);
+/** A ConfigMap with the entry "port". */
+export const configMap = stored("v1", "ConfigMap", metadata, field(2, field(1, "port"), field(2, "80")), small(4, 1));
 
 export const zipped = gzipSync('{"a":1}');

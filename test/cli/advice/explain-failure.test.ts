@@ -154,7 +154,7 @@ const serverErrors: readonly Row[] = [
   ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest readable revision is 3.\n"],
   ["revert mine --to=1", status.Compacted.message, "  If you have a backup, add --from-backup URL to read"],
   ["revert mine --at=2020-01-01", "no revision found for ", "  If you have a backup, add --from-backup URL to read"],
-  ["get mine --at=2020-01-01", "no revision found for ", "  If you have a backup, use 'litectl backup restore', or "],
+  ["get mine --at=2020-01-01", "no revision found for ", "  If you have a backup, add --from-backup URL to read"],
   ["get mine --rev=99", status.FutureRev.message, "  The current revision is 4.\n"],
   ["put other --ignore-lease v", status.KeyNotFound.message, "First put the key without these flags"],
   ["put mine v --lease=1234", status.LeaseNotFound.message, "To list active leases, run: litectl lease list"],

@@ -66,7 +66,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     await member.start(["--max-txn-ops=40", "--bcrypt-cost=4"]);
     await using client = createClient({ endpoints: member.endpoint });
     const revision = await deletedKeys(client, 160);
-    const plan = { range: { prefix: "k/" }, revision, deletesNew: false, isDryRun: false, options: {} };
+    const plan = { ranges: [{ prefix: "k/" }], revision, deletesNew: false, isDryRun: false, options: {} };
     const outcomes: string[] = [];
     for await (const { outcome } of revertKeys(client, plan)) {
       if (outcomes.push(outcome) === 1) await client.put(keyName(100), "theirs");
@@ -100,7 +100,7 @@ it("reports a conflict before the retry without that key, which may fail", async
   const revision = await deletedKeys(client, 3);
   await client.put(keyName(1), "theirs");
   const stop = new AbortController();
-  const plan = { range: { prefix: "k/" }, revision, until: revision + 1n, deletesNew: false, isDryRun: false };
+  const plan = { ranges: [{ prefix: "k/" }], revision, until: revision + 1n, deletesNew: false, isDryRun: false };
   const outcomes = revertKeys(client, { ...plan, options: { signal: stop.signal } });
   expect((await outcomes.next()).value).toMatchObject({ outcome: "conflict" });
   stop.abort();

@@ -44,7 +44,7 @@ onServers((server) => {
     const revision = String(saved?.["revision"]);
     const flags = ["--from-backup", url, "--to", revision, "--identity", path("key.txt"), "--temp-dir", path("temp")];
     const revert = async (...argv: string[]) => {
-      const result = await run("revert", "--values", ...argv, ...flags);
+      const result = await run("revert", "--values", "--no-keep", ...argv, ...flags);
       expect(await readdir(path("temp"))).toEqual([]);
       return result;
     };
@@ -127,6 +127,7 @@ onServers((server) => {
 
 it("reverts a restored cluster to a time that its predecessor backed up", async () => {
   const url = newUrl();
+  const from = ["--from-backup", url, "--no-keep"];
   await using member = await Member.create(litecd, [
     "--unsafe-no-fsync",
     `--backup-url=${url}`,
@@ -147,13 +148,13 @@ it("reverts a restored cluster to a time that its predecessor backed up", async 
   expect(await litectl(["backup", "restore", url, ...restoreFlags(member, [member])])).toMatchObject({ exitCode: 0 });
   await member.start();
   expect(await run("revert", "k", "--to=2")).toMatchObject({ exitCode: 1, stderr: containing("has been compacted") });
-  const reverted = await run("revert", "k", "--at", at, "--from-backup", url, "--timeline", timeline, "--values");
+  const reverted = await run("revert", "k", "--at", at, ...from, "--timeline", timeline, "--values");
   expect(reverted).toMatchObject({ exitCode: 0, stdout: "@@ -1 +1 @@\n-bad\n+good\nOK\n" });
   expect(reverted.stderr).toMatch(/^Read revision 2 at /);
   // Both timelines have the same cluster ID.
   await expect.poll(list).toContain("revision 2300000001");
   await run("put", "k", "worse");
-  const own = ["revert", "k", "--to=2300000001", "--from-backup", url];
+  const own = ["revert", "k", "--to=2300000001", ...from];
   expect(await run(...own)).toMatchObject({ exitCode: 0, stderr: containing("to which this cluster writes") });
   for (const command of [
     "user add root:r",
@@ -175,7 +176,7 @@ describe("with a continuous backup of another cluster", () => {
   const timeline = "00000000000000a1";
   let from: string[];
   beforeAll(async () => {
-    from = ["--from-backup", pathToFileURL(path("continuous")).href];
+    from = ["--from-backup", pathToFileURL(path("continuous")).href, `--temp-dir=${directory}`];
     using writer = await BackupWriter.open({ path: path("continuous"), timeline });
     await writer.snapshot("base");
     for (const [at, value] of ["one", "two", "three"].entries()) writer.mark(10_000 * (at + 1)).put("k", value);
@@ -228,7 +229,7 @@ describe("with a continuous backup of another cluster", () => {
     ["--to=2 --timeline=a1", "--timeline requires --from-backup"],
     ["--to=2 --temp-dir=.", "--temp-dir requires --from-backup"],
     ["--to=2 --rev=2", "--rev is another name for --to"],
-    ["--to=2 --from-backup=", "invalid backup URL"],
+    ["--to=2 --from-backup=", "--from-backup is empty"],
     ["--to=2 --from-backup=backups", "invalid backup URL"],
     ["--from-backup=file:///none", "'revert' needs --to"],
     ["--from-backup=file:///none --at=", "--at is empty"],

@@ -400,7 +400,7 @@ describe("snapshot agent --once with a URL", () => {
     ]);
     const listing = await (await s3.request("GET", "?list-type=2")).text();
     expect(listing.match(/<Key>/g)).toHaveLength(2);
-    const argv = ["revert", "foo", "--to=7", "--from-backup", s3.url("prod"), "--identity", identityFile];
+    const argv = ["revert", "foo", "--to=7", "--no-keep", "--from-backup", s3.url("prod"), "--identity", identityFile];
     expect(await litectl([...argv, ...agentFlags()], s3.env)).toMatchObject({ exitCode: 0, stdout: "No change\n" });
   });
 });

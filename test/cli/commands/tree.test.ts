@@ -29,22 +29,33 @@ onServers((server) => {
     expect(await jsonLines("tree", "registry/")).toEqual([{ prefix: "registry/pods/", keys: 1_500 }]);
   });
 
-  it("ranks keys by the size of their history with --sort history, not by their current size", async () => {
-    for (let at = 0; at < 20; at++) await run("put", "history/often", "x".repeat(200));
-    await run("put", "history/large", "x".repeat(3_000));
-    const args = ["history/", "--sort", "history"];
-    expect(await output("tree", ...args)).toBe(
-      "1    213 B   4.3 kB  history/often\n1   3.0 kB   3.0 kB  history/large\n",
+  it("ranks entries by their history or their changes, including deleted keys but no compacted version", async () => {
+    const { client } = server;
+    for (let at = 0; at < 30; at++) await client.put("history/status/a", "x".repeat(400));
+    await client.compact((await server.revisionOf("history/status/a")) ?? 0n);
+    for (let at = 0; at < 9; at++) await client.put("history/beats/a", "x");
+    for (const key of ["history/jobs/1", "history/jobs/2"]) await client.put(key, "x".repeat(500));
+    await client.delete({ prefix: "history/jobs/" });
+    const lines = (await jsonLines("tree", "history/", "--sort", "history")) as Record<string, unknown>[];
+    expect(lines).toMatchObject([
+      { prefix: "history/jobs/", keys: 0, bytes: 0, live_bytes: 0, changes: 4 },
+      { prefix: "history/status/", keys: 1, bytes: 416, history_bytes: lines[1]?.["live_bytes"], changes: 0 },
+      { prefix: "history/beats/", keys: 1, changes: 9, busiest_key: "history/beats/a", busiest_changes: 9 },
+    ]);
+    const { stdout, stderr } = await run("tree", "history/", "--sort", "changes");
+    expect(stdout).toMatch(
+      /^1 +\d+ B +\d+ B {2}history\/beats\/ {2}\(9 changes, 9 of history\/beats\/a\)\n0 +0 B +1\.1 kB /,
     );
-    await server.client.compact((await server.revisionOf("history/often")) ?? 0n);
-    expect(await jsonLines("tree", ...args)).toMatchObject([{ history_bytes: 3_013 }, { history_bytes: 213 }]);
-    await server.client.delete({ prefix: "history/" });
+    expect(stderr).toMatch(
+      new RegExp(`^The sizes are as ${String(lines[0]?.["measure"])}: 4\\d\\d B live and .* 13 changes.\n$`),
+    );
+    await client.delete({ prefix: "history/" });
   });
 
   it.each([
     [["--depth", "0"], 128, "Error: --depth must be at least 1"],
     [["--separator", ""], 128, "Error: --separator must not be empty: use a separator such as / or ."],
-    [["--sort", "age"], 4, 'Error: unknown --sort "age": expected name, count, size or history'],
+    [["--sort", "age"], 4, 'Error: unknown --sort "age": expected name, count, size, history or changes'],
     [["a", "b"], 128, "Error: 'tree' takes at most one prefix"],
   ])("rejects %j", async (args, exitCode, error) => {
     expect(await run("tree", ...args)).toEqual({ exitCode, stdout: "", stderr: `${error}\n` });

@@ -73,7 +73,7 @@ export class BackupFolder {
   async restoreKeys(timeline: string, revision?: number, identities: readonly string[] = []): Promise<string[]> {
     const target = revision === undefined ? ({ kind: "latest" } as const) : ({ kind: "revision", revision } as const);
     const [store, { signal }] = [await openStore(this.url, { env: {} }), new AbortController()];
-    using restored = await openRestoredState({ store, timeline, target, identities, signal }, this.root);
+    using restored = await openRestoredState({ store, timeline, target, identities, signal }, { tempDir: this.root });
     const { kvs } = restored.reader.range(RangeRequest.fromPartial({ key: Buffer.of(0), rangeEnd: Buffer.of(0) }));
     return kvs
       .toSorted((a, b) => Number(a.createRevision - b.createRevision))

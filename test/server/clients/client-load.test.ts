@@ -169,6 +169,21 @@ describe("the tables", () => {
     expect(report().prefixes).toMatchObject([{ prefix: Buffer.from("a/"), key: Buffer.alloc(0), address: "10.0.0.1" }]);
   });
 
+  it("count a range that spans several prefixes for the keys that it read, or else for their parent", () => {
+    const { connect, report } = openLoad();
+    const scan = connect().begin("Range", keys("/r/a/1", "/r0"));
+    scan.readPairs(() => [
+      [Buffer.from("/r/a/1"), 1],
+      [Buffer.from("/r/z/1"), 999],
+    ]);
+    scan.sent({}, 1_000_000);
+    scan.ended(Code.OK);
+    for (const end of ["/r0", "\0"]) connect().call("Range", keys("/r/a/1", end));
+    const bytes = new Map(report().prefixes.map((one) => [keyText(one.prefix), one.bytes]));
+    expect([...bytes.keys()].toSorted()).toEqual(["\0", "/r/", "/r/a/", "/r/z/"]);
+    expect((bytes.get("/r/z/") ?? 0) / (bytes.get("/r/a/") ?? 0)).toBeCloseTo(999);
+  });
+
   it("count the operations of the branch that a transaction took", () => {
     const { connect, report } = openLoad();
     const account = connect().begin(

@@ -97,6 +97,7 @@ describe("the method table", () => {
       "backup",
       "clients",
       "move",
+      "space",
     ];
     const table = methodTable(Object.fromEntries(names.map((name) => [name, {}])) as never);
     const counts: Record<string, number> = {};
@@ -119,6 +120,7 @@ describe("the method table", () => {
       "litecdpb.Backup": 1,
       "litecdpb.Clients": 1,
       "litecdpb.Move": 1,
+      "litecdpb.Space": 1,
     });
   });
 });

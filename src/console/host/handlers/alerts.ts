@@ -71,7 +71,7 @@ export function buildProxyAlerts(
     unreachableEndpoints: [],
     leases: hidden,
     writes: hidden,
-    largest: undefined,
+    hotspots: undefined,
     keys: undefined,
     ownCertificate: undefined,
   };

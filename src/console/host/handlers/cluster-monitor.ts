@@ -156,7 +156,7 @@ export class ClusterMonitor implements Disposable {
   /** Starts sampling if it is not running. Sampling stops a minute after the last call of this method. */
   start(): void {
     this.lastRequestMs = performance.now();
-    if (this.stop !== undefined) return;
+    if (this.stop !== undefined || this.cluster.isCopy === true) return;
     this.stop = new AbortController();
     this.latest = undefined; // the previous sample may be hours old
     this.certificates = [];

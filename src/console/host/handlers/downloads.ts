@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";
 import { deadlineText } from "../../../admin/error-text.js";
-import { ReadablePart } from "../../../admin/keys/readable-keys.js";
+import { readerOf } from "../../../admin/keys/readable-keys.js";
 import { OperationError } from "../../../admin/operation-error.js";
 import { Export } from "../../../admin/transfer/export.js";
 import { onAbort } from "../../../base/async/abort.js";
@@ -131,7 +131,7 @@ async function* streamExport(
     if (!lines.write(text)) await once(lines, "drain", { signal: ended.signal });
   };
   const plan = { prefix, revision: BigInt(revision), withAuth: false, withTimes: false };
-  new Export(scope.cluster, new ReadablePart(client, intervals), plan, sink).run().then(
+  new Export(scope.cluster, readerOf(client, intervals), plan, sink).run().then(
     () => lines.end(),
     (error: unknown) => lines.destroy(error as Error),
   );

@@ -125,14 +125,14 @@ export function revert(
   const ranges = readableBelow(context.scope, asKeyText(prefix)).map(intervalToKeyRange);
   return runReverts(
     context,
-    ranges.map((range) => ({ range, revision: BigInt(revision), deletesNew })),
+    ranges.map((range) => ({ ranges: [range], revision: BigInt(revision), deletesNew })),
   );
 }
 
 export function undo(context: RequestContext, { steps }: ApiRequest<"undo">): Promise<RevertResponse> {
   const plans = steps.flatMap(({ parts, revision }) => {
     const until = BigInt(revision);
-    return parts.map((part) => ({ range: toKeyRange(part), revision: until - 1n, until, deletesNew: true }));
+    return parts.map((part) => ({ ranges: [toKeyRange(part)], revision: until - 1n, until, deletesNew: true }));
   });
   return runReverts(context, plans);
 }

@@ -1,4 +1,5 @@
 /** The panel for a prefix, or for all keys if nothing is selected: its contents, its changes and its actions. */
+
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { ConfirmDialog, NameField, useWork } from "../controls/dialog.js";
@@ -14,6 +15,7 @@ import { ChangeList } from "./changes.js";
 import { Star } from "./favourites.js";
 import { Listing, type Selection } from "./listing.js";
 import { ComparisonPanel } from "./past-revision.js";
+import { SpacePanel } from "./space.js";
 
 interface PanelProps {
   readonly prefix: string;
@@ -29,7 +31,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
   const granted = useRequest("rights", canWrite || past?.canRevert === true ? part : undefined).response?.writes;
   const writes = canWrite ? (granted ?? "none") : "none";
   const changes = past === undefined ? "Latest changes" : "Changed since";
-  const [mode, setMode] = useState<"Contents" | typeof changes>(past === undefined ? "Contents" : changes);
+  const [mode, setMode] = useState<"Contents" | "Space" | typeof changes>(past === undefined ? "Contents" : changes);
   const [selection, select] = useState<Selection>(new Map());
   return (
     <article class={mode === "Contents" ? "filling" : ""}>
@@ -43,7 +45,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
       </div>
       <PrefixSummary prefix={prefix} tree={tree} />
       <div class="toolbar">
-        <Switch label="View mode" modes={["Contents", changes]} mode={mode} onMode={setMode} />
+        <Switch label="View mode" modes={["Contents", changes, "Space"]} mode={mode} onMode={setMode} />
         {mode === "Contents" && (
           <SelectionActions
             prefix={prefix}
@@ -54,6 +56,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
         )}
       </div>
       {mode === "Contents" && <Listing prefix={prefix} tree={tree} selection={selection} onSelect={select} />}
+      {mode === "Space" && <SpacePanel prefix={prefix} />}
       {mode === "Latest changes" && <ChangeList prefix={prefix} />}
       {mode === "Changed since" && past !== undefined && (
         <ComparisonPanel prefix={prefix} past={past} mayWrite={granted !== "none"} />

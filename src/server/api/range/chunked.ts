@@ -8,7 +8,7 @@ import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { abortError, yieldToEventLoop } from "../../../base/async/cancellation.js";
 import { Encoded } from "../../../serving/grpc/handler-types.js";
-import { isCompressed, plainPairBytes } from "../../state/kv/key-value-codec.js";
+import { decodeKey, isCompressed, plainPairBytes } from "../../state/kv/key-value-codec.js";
 import {
   ChunkCursor,
   encodedPairsBytes,
@@ -64,6 +64,7 @@ export async function readFirstChunk(
   // An inline read must follow without an await, so that it is counted before the next call checks its time slice.
   const isLong = request.revision > 0n && needsWorker(call.deps.replica.state, read);
   const first = (isLong ? await readChunkOnWorkerIfLong(call, read) : undefined) ?? readMeasuredChunk(call, read);
+  reportPairs(call, first.pairs);
   // Without a limit, all keys are read, so no separate count is needed.
   if (request.limit <= 0n || !first.more) return { first, count: undefined };
   const { count, revision } = await readWholeRange({ ...call, request: { ...request, limit: 0n, countOnly: true } });
@@ -114,6 +115,7 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
     const { last, more, revision } = slice;
     if (slice.restarted) pairs = [];
     rest.push(slice.pairs);
+    reportPairs(call, splitPairs(slice.pairs));
     cursor = ChunkCursor.after(request, { pairs: last === undefined ? [] : [last], more, revision }, size);
     cursor.taken = pairs.length + slice.taken;
   }
@@ -145,7 +147,13 @@ export async function readNextChunk(call: RangeCall, cursor: ChunkCursor): Promi
     (await readChunkOnWorkerIfLong(call, { kind: "chunk", request })) ??
     (await deps.readSlices.continueRead(call, cursor.taken, () => deps.replica.state.rangeChunk(request, caller)));
   cursor.advance(chunk);
+  reportPairs(call, chunk.pairs);
   return chunk;
+}
+
+/** Lets `top` attribute the call to the keys that it has read. */
+function reportPairs({ context }: RangeCall, pairs: Iterable<Uint8Array>): void {
+  context.account?.readPairs(() => Array.from(pairs, (pair) => [decodeKey(pair), plainPairBytes(pair)]));
 }
 
 function totalBytes(parts: Encoded["chunks"]): number {

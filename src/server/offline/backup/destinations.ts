@@ -1,10 +1,8 @@
-/** Restores a backup into a data directory, a snapshot file or a temporary folder. A failure or an abort leaves nothing behind. */
+/** Restores a backup into a data directory or a snapshot file. A failure or an abort leaves nothing behind. */
 import { createHash } from "node:crypto";
 import { lstatSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
-import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { isAgentTimeline } from "../../../backup/format/names.js";
 import { errorCode } from "../../../base/error-values.js";
 import { syncHandle } from "../../../base/files/disk-sync.js";
@@ -14,10 +12,7 @@ import { createScratchDirectory, firstStateFile, syncDirectory, syncFile } from 
 import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { hasWal } from "../../sqlite/read-offline.js";
 import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
-import { openStateReader } from "../../state/file/open-reader.js";
 import { RevisionLimit, raiseRevision } from "../../state/file/restore.js";
-import { decodePair } from "../../state/kv/key-value-codec.js";
-import type { StateReader } from "../../state/types.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
 import { finishMember, type NewMember, throwIfInterrupted } from "../snapshot-restore.js";
@@ -78,38 +73,6 @@ export async function restoreBackupToFile(request: RestoreRequest, path: string)
   });
 }
 
-/** A restored state, for reading. The caller must dispose of it. */
-export interface RestoredState extends Disposable {
-  readonly reader: StateReader;
-  /** Reads the start of a range, up to the request's limit or a few megabytes. */
-  readPage(request: RangeRequest): { readonly kvs: readonly KeyValue[]; readonly more: boolean };
-  readonly point: ReachedPoint;
-}
-
-/**
- * Restores into a temporary folder, without raising the revision. The folder is deleted as soon as the state is open, so nothing is left
- * even if the process is killed afterwards.
- */
-export async function openRestoredState(request: BackupRequest, tempDir: string): Promise<RestoredState> {
-  return await inTemporaryFolder(tempDir, async (dir, keep) => {
-    const point = await rebuildState(dir, request);
-    await throwIfInterrupted(request.signal);
-    leaveWalMode(closedStateFile(dir));
-    const handle = openStateReader({ dir, file: firstStateFile });
-    // Windows cannot delete an open file.
-    if (process.platform === "win32") keep();
-    const dispose = (): void => {
-      handle.close();
-      rmSync(dir, { recursive: true, force: true });
-    };
-    const readPage: RestoredState["readPage"] = (range) => {
-      const { pairs, more } = handle.reader.rangeChunk(range);
-      return { kvs: pairs.map(decodePair), more };
-    };
-    return { reader: handle.reader, readPage, point, [Symbol.dispose]: dispose };
-  });
-}
-
 /** `keep` hands the deletion of the folder over to the caller. */
 type FolderWork<T> = (dir: string, keep: () => void) => Promise<T>;
 
@@ -133,7 +96,7 @@ function assertAbsent(path: string): void {
 }
 
 /** Closing a database leaves its WAL behind if there is no space for the checkpoint. */
-function closedStateFile(dir: string): string {
+export function closedStateFile(dir: string): string {
   const path = join(dir, firstStateFile);
   if (hasWal(path)) throw new StorageFailure("full", `${path}: the disk is full`);
   return path;

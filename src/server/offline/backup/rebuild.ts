@@ -44,7 +44,7 @@ import { createScratchDirectory } from "../../sqlite/data-directory-files.js";
 import { checkAhead, findFork } from "./history-check.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
-import { loadSnapshot } from "./snapshot-download.js";
+import { loadStart } from "./snapshot-download.js";
 import { findTimeStop } from "./time-stop.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
@@ -227,6 +227,7 @@ export class Rebuild {
     await replay.run(segments, stop);
     const { hashes, revisionIndex, isConfirmed } = replay;
     const { index, revision } = replay.position;
+    this.#request.onReached?.({ ...replay.snapshot, ...replay.position, clusterId: String(replay.snapshot.clusterId) });
     const point = { index, revision, timeMs: index === snapshot.index ? snapshot.timeMs : replay.position.timeMs };
     // Only the later entries show that nothing changed between the point and the requested time.
     const isEarlier = target.kind === "time" && point.timeMs < target.fromMs && index < (segments.at(-1)?.last ?? 0);
@@ -280,7 +281,7 @@ export class Rebuild {
     if (this.#replay?.snapshot.name === snapshot.name) return this.#replay;
     this.#replay = undefined;
     this.#replay = new Replay(
-      await loadSnapshot(snapshot, this.#dir, this.#request),
+      await loadStart(snapshot, this.#dir, this.#request),
       this.#dir,
       this.#request,
       this.#reader,

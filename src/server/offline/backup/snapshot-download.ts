@@ -1,7 +1,7 @@
 /** Downloads a backup's snapshot into a state file, and checks it. */
 import { createHash } from "node:crypto";
-import { renameSync, rmSync, statfsSync } from "node:fs";
-import { open } from "node:fs/promises";
+import { constants, renameSync, rmSync, statfsSync } from "node:fs";
+import { copyFile, open } from "node:fs/promises";
 import { join } from "node:path";
 import { BackupRefused, DamagedObject } from "../../../backup/format/errors.js";
 import { isAgentTimeline, type Snapshot } from "../../../backup/format/names.js";
@@ -52,6 +52,15 @@ export async function loadSnapshot(snapshot: Snapshot, dir: string, request: Bac
     throw new DamagedObject(snapshot.name, `is damaged: its ${field} is ${loaded[field]}, which differs from its name`);
   }
   return loaded;
+}
+
+/** Like {@link loadSnapshot}, but begins with the request's earlier restore, if that has the same snapshot. */
+export async function loadStart(snapshot: Snapshot, dir: string, request: BackupRequest): Promise<LoadedSnapshot> {
+  const { resumed } = request;
+  if (resumed?.state.name !== snapshot.name) return await loadSnapshot(snapshot, dir, request);
+  removeDatabase(join(dir, firstStateFile));
+  await copyFile(resumed.path, join(dir, firstStateFile), constants.COPYFILE_FICLONE);
+  return { ...resumed.state, clusterId: BigInt(resumed.state.clusterId) };
 }
 
 function assertSpace(dir: string, neededBytes: number): void {

@@ -2,11 +2,12 @@
 import type { DamagedObject, RestorePoint } from "../../../backup/format/errors.js";
 import type { ReadOptions } from "../../../backup/format/payload.js";
 import type { Target } from "../../../backup/format/plan.js";
+import type { CommittedState } from "../../state/backup-types.js";
 
 export type BackupProgress =
   | { readonly step: "list" | "check" | "finish" }
-  /** `download` and `checksums` count stored bytes, and `replay` counts log entries. */
-  | { readonly step: "download" | "replay" | "checksums"; readonly done: number; readonly total: number };
+  /** `copy`, `download` and `checksums` count stored bytes, and `replay` counts log entries. */
+  | { readonly step: "copy" | "download" | "replay" | "checksums"; readonly done: number; readonly total: number };
 
 export interface BackupRequest extends ReadOptions {
   /** The timeline's id. */
@@ -16,7 +17,13 @@ export interface BackupRequest extends ReadOptions {
   /** Called with the name of each snapshot or segment that needs no further check of its checksum or its key. */
   readonly onChecked?: ((name: string) => void) | undefined;
   readonly onDamage?: ((damage: DamagedObject) => void) | undefined;
+  /** The file of an earlier restore. If that restore began with the same snapshot, a copy of the file replaces the download. */
+  readonly resumed?: { readonly path: string; readonly state: ReachedState } | undefined;
+  readonly onReached?: ((state: ReachedState) => void) | undefined;
 }
+
+/** The name of a restore's snapshot, and the position that the restore has reached. The cluster ID is in decimal. */
+export type ReachedState = CommittedState & Readonly<{ name: string; clusterId: string; hasTime: boolean }>;
 
 /** The point that a restore has reached. */
 export interface ReachedPoint extends RestorePoint {

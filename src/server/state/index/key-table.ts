@@ -147,6 +147,11 @@ export class KeyTable {
     return this.#all<StoredKeyRow>(keySql.after, key, rowsMax).map((row) => this.checked(row));
   }
 
+  /** Like {@link KeyTable.after}, but includes `key` itself. */
+  from(key: Uint8Array, rowsMax: number): readonly (KeyRow & KeyRef)[] {
+    return this.#all<StoredKeyRow>(keySql.from, key, rowsMax).map((row) => this.checked(row));
+  }
+
   /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
   checked([key, id, createRevision, version, lease, dead, crc]: StoredKeyRow): KeyRow & KeyRef {
     const row = { id, createRevision, version, lease, dead: dead !== 0n, key };
@@ -240,6 +245,7 @@ export const keySql = {
   neighbours: `SELECT * FROM (SELECT ${keyColumns} FROM cur c WHERE c.key < ? ORDER BY c.key DESC LIMIT 1)
     UNION ALL SELECT * FROM (SELECT ${keyColumns} FROM cur c WHERE c.key > ? ORDER BY c.key LIMIT 1)`,
   after: `SELECT ${keyColumns} FROM cur c WHERE c.key > ? ORDER BY key LIMIT +?`,
+  from: `SELECT ${keyColumns} FROM cur c WHERE c.key >= ? ORDER BY key LIMIT +?`,
   ofLease: `${attached} AND lease = ? AND key >= ? ORDER BY key LIMIT +?`,
   leaseNeighbours: `SELECT * FROM (${attached} AND lease < ? ORDER BY lease DESC, key DESC LIMIT 1)
     UNION ALL SELECT * FROM (${attached} AND lease > ? ORDER BY lease, key LIMIT 1)`,

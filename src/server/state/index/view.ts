@@ -122,11 +122,11 @@ export class RecentView {
     return { created, replaced, updates, lastKey };
   }
 
-  /** Returns every key that the index lacks a change of, including deleted keys. `replacedId` is the id that its index row must have. */
-  all(): readonly { readonly row: RecentKey; readonly replacedId: bigint }[] {
+  /** Returns the keys that the index lacks a change of, including deleted keys. `replacedId` is the id that its index row must have. */
+  all(interval = allKeys, keysMax = Infinity): readonly { readonly row: RecentKey; readonly replacedId: bigint }[] {
     const found: { row: RecentKey; replacedId: bigint }[] = [];
-    this.#visit(this.#cursors(allKeys, this.revision), (table, { node, record }, oldest) => {
-      return found.push({ row: table.keyRow(node, record), replacedId: oldest.replacedId() }) > 0;
+    this.#visit(this.#cursors(interval, this.revision), (table, { node, record }, oldest) => {
+      return found.push({ row: table.keyRow(node, record), replacedId: oldest.replacedId() }) < keysMax;
     });
     return found;
   }

@@ -3,11 +3,12 @@
  * revocations of the log, so their memory must not grow with the data. The caller may delete the keys that it has received.
  */
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
-import { keyBytesAfter } from "../../../base/keys/keys.js";
+import { keyBytesAfter, keyText } from "../../../base/keys/keys.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { KeyRef } from "../index/key-table.js";
 import type { Interval, RecentKey } from "../index/view.js";
 import { decodePair, noBytes } from "./key-value-codec.js";
+import { contains } from "./range.js";
 import { nextChunkKeys } from "./range-chunks.js";
 
 /** A page starts small, because a key can be as large as a request. */
@@ -44,6 +45,20 @@ export function livePairs({ tables: { scanner } }: StateSource, interval: Interv
     const scan = { interval: { ...interval, from }, filter: undefined, rowsMax, bytesMax: pageBytes };
     const rows = scanner.latest({ ...scan, order: "keyAscending" }).map(({ kv }) => decodePair(kv));
     return { rows, lastKey: rows.at(-1)?.key };
+  });
+}
+
+/** Like {@link liveKeys}, but also returns the deleted keys whose tombstone still exists. */
+export function keysWithHistory({ tables }: StateSource, interval: Interval): Iterable<KeyRef> {
+  const { keys, storedKeys, recent } = tables;
+  if (interval.kind === "one") return [keys.get(interval.key)].flatMap((row) => (row ? { ...row, ...interval } : []));
+  return inPages(interval.from, (from, keysMax) => {
+    const stored = storedKeys.from(from, keysMax).filter(({ key }) => contains(interval, key));
+    const newer = recent.all({ ...interval, from }, keysMax).map(({ row }) => row);
+    const merged =
+      newer.length === 0 ? stored : [...new Map([...stored, ...newer].map((row) => [keyText(row.key), row])).values()];
+    const rows = merged.toSorted((one, other) => Buffer.compare(one.key, other.key)).slice(0, keysMax);
+    return { rows, lastKey: rows[keysMax - 1]?.key };
   });
 }
 

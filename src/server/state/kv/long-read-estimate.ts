@@ -55,6 +55,7 @@ export function isLongRead(store: StateSource, readable: ReadableRevisions, read
     case "txn":
       return isLong(store, readable, { ranges: rangeRequests(read.request), compares: read.request.compare });
     case "cost":
+    case "usage":
       return true;
     case "leaseKeys": {
       const { keys, bytes } = store.tables.keys.measureLease(read.id, pairsMax + 1);

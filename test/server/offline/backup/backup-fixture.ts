@@ -70,7 +70,7 @@ export class BackupFixture implements Disposable {
 
   /** Returns the point and the state. */
   async restore(target = latest, more: Partial<BackupRequest> = {}) {
-    using state = await openRestoredState(this.request(target, more), this.tempDir);
+    using state = await openRestoredState(this.request(target, more), { tempDir: this.tempDir });
     return { ...state.point, state: describeState(state.reader) };
   }
 

@@ -127,7 +127,7 @@ describe("the check of a point inside a segment", () => {
     const { states } = await writeChain(backup.writer);
     const disk = new SmallDisk(backup.path("small"), 2);
     try {
-      using state = await openRestoredState(backup.request(atRevision(3)), disk.path);
+      using state = await openRestoredState(backup.request(atRevision(3)), { tempDir: disk.path });
       expect([describeState(state.reader), state.point.hashes]).toEqual([states.get(3), 1]);
     } finally {
       disk.remove();

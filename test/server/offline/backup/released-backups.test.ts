@@ -35,7 +35,7 @@ describe("a backup in format 1", () => {
     }
     const identities = [released.identity];
     expect(await backup.verify({ identities })).toMatchObject({ findings: [], point: { revision: 7, hashes } });
-    using state = await openRestoredState(backup.request(undefined, { identities }), backup.tempDir);
+    using state = await openRestoredState(backup.request(undefined, { identities }), { tempDir: backup.tempDir });
     const { keys, leases, members } = describeState(state.reader);
     expect([keys, leases.length, members.length]).toEqual([["a=2", "b=1", "leased=1", "z=1"], 1, 2]);
     expect(state.reader.hashKv(0)).toMatchObject({ hash, compactRevision: 3 });
