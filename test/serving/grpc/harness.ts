@@ -85,6 +85,7 @@ const serviceNames = [
   "backup",
   "clients",
   "move",
+  "space",
 ];
 
 function withEmptyServices(services: PartialServices): Services {
