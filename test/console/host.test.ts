@@ -6,6 +6,7 @@ import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
+import { load } from "js-yaml";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { campaign, lock } from "../../src/client/concurrency/index.js";
 import { bytes, createClient, type EtcdClient } from "../../src/client/index.js";
@@ -131,7 +132,11 @@ describe("a value", () => {
     expect(value.about).toMatch(/^binary, \d+ B, Kubernetes ConfigMap shop\/web-1$/);
     expect(value).toMatchObject({ syntax: "JSON" });
     expect(value.raw).toBeUndefined();
-    expect(JSON.parse(value.text)).toMatchObject({ kind: "ConfigMap", metadata: { labels: { app: "web" } } });
+    expect(load(value.text)).toMatchObject({
+      kind: "ConfigMap",
+      data: { port: "80" },
+      metadata: { labels: { app: "web" } },
+    });
   });
 
   it("written before a compaction is shown with the change that created it", async () => {
