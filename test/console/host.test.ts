@@ -130,7 +130,7 @@ describe("a value", () => {
     const { result } = await callApi(readOnly, "key", { key: "registry/configmaps/shop/web-1" });
     const { value } = result["kv"] as KeyView;
     expect(value.about).toMatch(/^binary, \d+ B, Kubernetes ConfigMap shop\/web-1$/);
-    expect(value).toMatchObject({ syntax: "JSON" });
+    expect(value).toMatchObject({ syntax: "YAML" });
     expect(value.raw).toBeUndefined();
     expect(load(value.text)).toMatchObject({
       kind: "ConfigMap",
