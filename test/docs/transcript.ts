@@ -225,8 +225,10 @@ const eraseLine = "\r\u001b[J";
 /** ANSI colours and the erasure at the end of a notice, which guides omit. The first character class matches ESC without a literal. */
 const styling = /[^ -\uffff]\[(?:[\d;]*m|K)/g;
 
-/** Returns the text that remains on the screen, without erased progress lines, colours, carriage returns and prompts. */
+/** Returns the text that remains on the screen, without progress lines, colours, carriage returns and prompts. */
 function visibleText(output: string): string {
   const lines = withoutSlowConnectionNotice(output).replaceAll(prompt, "").replaceAll(styling, "").split("\n");
+  // A running command's progress line ends with a carriage return, and can arrive in the same chunk as the output before it.
+  if (lines.at(-1)?.endsWith("\r")) lines[lines.length - 1] = "";
   return lines.map((line) => (line.split(eraseLine).at(-1) ?? "").replace(/\r$/, "")).join("\n");
 }

@@ -116,7 +116,7 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
     const alarms = async () => (await client.alarm({ action: Action.GET })).alarms;
     await expect.poll(alarms, soon).toHaveLength(1);
     await expect.poll(() => member.log, soon).toMatch(/largest-prefixes":"\\"logs\/\\" \(\d+ bytes\), \\"a\\\\nb\//);
-    expect((await doctor(member)).replaceAll(/\s+/g, " ")).toMatch(/largest prefixes.* are logs\/ .*clears itself/);
+    expect((await doctor(member)).replaceAll(/\s+/g, " ")).toMatch(/largest parts are logs\/ .*clears itself/);
 
     await client.deleteRange({ key: Buffer.from("logs/"), rangeEnd: Buffer.from("logs0") });
     await expect.poll(alarms, soon).toEqual([]);

@@ -10,6 +10,7 @@ import * as v3lockpb from "../../../proto/gen/etcd/lock.js";
 import * as etcdserverpb from "../../../proto/gen/etcd/rpc.js";
 import * as backup from "../../../proto/gen/litecd/backup.js";
 import * as clients from "../../../proto/gen/litecd/clients.js";
+import * as space from "../../../proto/gen/litecd/space.js";
 import * as times from "../../../proto/gen/litecd/times.js";
 import { type Codec, decodeMessage, encodeFrame } from "../../../src/grpc/frames.js";
 import {
@@ -40,7 +41,7 @@ const packages: Readonly<Record<string, object>> = {
   etcdserverpb,
   "grpc.health.v1": health,
   leasepb,
-  litecdpb: { ...backup, ...clients, ...times },
+  litecdpb: { ...backup, ...clients, ...space, ...times },
   mvccpb,
   v3electionpb,
   v3lockpb,
