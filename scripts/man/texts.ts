@@ -25,6 +25,7 @@ export const environmentRule =
 
 export const environmentVariables: readonly Term[] = [
   ["ETCDCTL_WATCH_KEY, ETCDCTL_WATCH_RANGE_END", "Key and range end for watch."],
+  ["LITECTL_CLIENT_NAME", "Name of the calling script in the list of clients and in the access log."],
   ["LITECTL_COMPLETION_TIMEOUT", "Timeout for the requests of shell completion, such as 1s; 0 disables them."],
   ["LITECTL_CONTEXT", "Context to use if no flag or variable sets the endpoints."],
 ];

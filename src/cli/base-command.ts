@@ -108,7 +108,9 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
       await confirmChange(line, resolvedConfig);
     }
     const { Session: SessionClass } = await import("./session/session.js");
-    const session = await SessionClass.open(resolvedConfig);
+    // The commands that show the clients must not add their own load to that of a script.
+    const program = /^(?:console|top|clients)$/.test(this.ctor.id) ? `litectl ${this.ctor.id}` : undefined;
+    const session = await SessionClass.open({ ...resolvedConfig, program });
     if (!areAnyProtected()) return session;
     const { confirmChangeByAddress } = await import("./session/confirm-destructive-command.js");
     return session.closeUnless(() => confirmChangeByAddress(line, session));

@@ -105,6 +105,7 @@ export const knownClientOptions = {
     "requestBytesMax",
     "responseBytesMax",
     "namespace",
+    "name",
     "clock",
     "transport",
     "interceptors",

@@ -100,6 +100,8 @@ export interface ClientOptions {
   readonly responseBytesMax?: number | undefined;
   /** A prefix that is added to every key sent and stripped from every key returned. The client sees only the keys with this prefix. */
   readonly namespace?: string | Bytes | undefined;
+  /** The name of this program in the server's list of clients and its access log. Defaults to the file name of the main script. */
+  readonly name?: string | undefined;
   /** The clock used to measure time, for tests. Defaults to `performance`. */
   readonly clock?: MonotonicClock | undefined;
   /** The transport: the built-in gRPC implementation (the default), "grpc-js" for `@grpc/grpc-js`, or a custom one. */
@@ -144,6 +146,8 @@ export function resolveSettings(options: ClientOptions): Settings {
   const endpoints = endpointList(options.endpoints);
   return {
     endpoints,
+    // A header holds only printable ASCII.
+    name: (options.name ?? process.argv[1]?.split(/[/\\]/).at(-1))?.replace(/[^ -~]/gu, "?"),
     tls: options.tls,
     auth: options.auth,
     routing: options.routing ?? "leader-writes",

@@ -22,27 +22,29 @@ export interface ImportOptions {
 export interface ImportRequest extends ImportOptions {
   readonly prefix: string;
   /** The files to merge in order, or the files of one folder. */
-  readonly files?: readonly ImportFile[];
-  /** Instead of `files`, the content of one file, in base64. */
-  readonly content?: string;
+  readonly files: readonly ImportFile[];
   /**
    * How to handle keys that already exist and differ from the file. "look" is a dry run: it writes nothing and counts those keys as
    * conflicts.
    */
   readonly existing: "look" | "skip" | "overwrite";
   readonly withLeases: boolean;
+  /** For a write, the digest of the confirmed dry run. */
+  readonly digest?: string;
 }
 
-/** A key that is new or differs. The values are single lines, and may be shortened. */
+/** A key that is new or differs. */
 export interface PlannedChange {
   readonly key: string;
-  /** Undefined for a new key. */
-  readonly before: string | undefined;
-  readonly after: string;
+  readonly isNew: boolean;
+  /** The changed lines, each after its diff marker. Long lines are shortened around the difference. */
+  readonly lines: readonly string[];
   readonly isSecret: boolean | undefined;
 }
 
 export interface ImportReport {
+  /** Whether the import stopped because a key differs from the plan. */
+  readonly isOutdated: boolean;
   /** The number of keys that are outside the prefix or whose lease has expired. */
   readonly leftOut: number;
   /** Warnings and notes, one per line. */

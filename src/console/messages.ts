@@ -37,10 +37,13 @@ export interface Api {
   };
   /** Returns whether the user may write a key, or all or some of the keys under a prefix. */
   rights: { request: KeyPart; response: WritePermission };
-  /** Returns the revision of the store at a given time. */
-  at: { request: { readonly timeMs: number }; response: RevisionAtTime };
-  /** Lists the differences between a past revision and the current one, in pages. */
-  compare: { request: Span & { readonly revision: number }; response: Differences };
+  /** Returns the revision of the store at a given time. Messages use the time zone of the browser. */
+  at: { request: { readonly timeMs: number; readonly timeZone?: string }; response: RevisionAtTime };
+  /** Lists the differences between a past revision and `until`, by default the current one, in pages. */
+  compare: {
+    request: Span & { readonly revision: number; readonly until?: number | undefined };
+    response: Differences;
+  };
   /**
    * Returns the total size of the keys and values under each entry of a level. An entry can appear in several pages, and the caller must
    * add up its sizes.
@@ -51,7 +54,7 @@ export interface Api {
     request: { readonly prefix: string; readonly order: "history" | "changes" } & AtRevision;
     response: SpaceUsage;
   };
-  /** Searches key names or values for a string. Key names can also be matched against a glob pattern. */
+  /** Matches key names against a glob pattern. */
   search: { request: SearchRequest; response: SearchPage };
   /** Finds keys that contain all of the given words, in any order, ignoring case. */
   find: { request: FindRequest; response: SearchPage };
@@ -78,18 +81,21 @@ export interface Api {
   ttls: { request: { readonly ids: readonly string[] }; response: { readonly ttls: Readonly<Record<string, number>> } };
   /** Lists users and roles. */
   access: { request: EmptyRequest; response: Access };
-  /** Returns a single-use URL for downloading a snapshot. */
-  snapshot: { request: EmptyRequest; response: Download };
+  /** Returns a single-use URL for downloading a snapshot. Unless `allowsStale` is set, returns only the reason if it could be stale. */
+  snapshot: { request: { readonly allowsStale?: boolean }; response: Download | { readonly doubt: string } };
   /** Returns a single-use URL for downloading a raw value. */
   download: { request: AtRevision & { readonly key: string }; response: Download };
-  /** Returns a single-use URL for downloading keys in the format of `litectl export`. */
-  export: { request: AtRevision & PartList; response: Download };
+  /** Returns a single-use URL for downloading keys in the format of `litectl export`. YAML and JSON leave out the `leased` keys. */
+  export: {
+    request: AtRevision & PartList & { readonly format?: "jsonl" | "yaml" | "json" };
+    response: Download & { readonly leased?: number };
+  };
   /** Optionally adds or removes a favourite, and returns the user's favourites for this cluster. */
   favourites: { request: { readonly add?: KeyPart; readonly remove?: KeyPart }; response: PartList };
   /** Writes a key if its mod revision equals `ifRevision`. This method and all methods below it require --write. */
   put: { request: Put; response: PutKeyResponse };
   /** Counts the keys that a delete would remove. */
-  count: { request: { readonly prefix: string } | PartList; response: Count };
+  count: { request: PartList; response: Count };
   /** Deletes keys and prefixes. Fails if any of the keys changed after the given revision, unless `force` is set. */
   delete: { request: Delete; response: DeleteKeysResponse };
   /** Restores all keys under a prefix to their values at a revision. */
@@ -104,7 +110,7 @@ export interface Api {
    * Imports an export, or configuration in any format that `litectl apply` accepts. Of an export, only the keys with the given prefix are
    * imported. The keys of a configuration are placed below the prefix.
    */
-  import: { request: ImportRequest; response: TransferResult & ImportReport };
+  import: { request: ImportRequest; response: TransferResult & ImportReport & { readonly steps: readonly Step[] } };
 }
 export type ApiMethod = keyof Api;
 export type ApiRequest<Q extends ApiMethod> = Api[Q]["request"];
@@ -142,6 +148,8 @@ export interface ConsoleInfo {
   readonly separator: string;
   /** The key ranges that the user may read. Undefined if all keys are readable. */
   readonly limits: readonly string[] | undefined;
+  /** See {@link Updates.permissions}. */
+  readonly permissions: number;
   /** The current context. Undefined if the cluster was specified by its endpoints. */
   readonly context: string | undefined;
   /** The clusters that the user can switch to. The first is the one that the console was started for. */
@@ -203,6 +211,8 @@ export interface KeyEvent extends Preview {
   /** Sequence number, incremented for each event. */
   readonly number: number;
   readonly kind: "created" | "changed" | "deleted";
+  /** The change of `bytes`. */
+  readonly growth: number;
 }
 
 export type ChangePosition = Pick<KeyEvent, "revision" | "key">;
@@ -234,6 +244,8 @@ export interface Updates {
   readonly health: Health | undefined;
   /** False while the console's endpoints cannot serve linearizable reads. */
   readonly hasQuorum: boolean;
+  /** Increases when the user's permissions change. */
+  readonly permissions: number;
 }
 
 /** A prefix and the position to read from. */
@@ -265,16 +277,13 @@ export interface SpaceUsage {
 
 export interface Sizes {
   readonly parts: readonly (KeyPart & { readonly bytes: number })[];
+  readonly revision: number;
   readonly next: string | undefined;
 }
 
 interface SearchRequest extends AtRevision {
-  /**
-   * The text to search for. In a search of key names, text that contains *, ? or [ is a glob pattern. The pattern must match the whole key,
-   * as in `litectl find`.
-   */
+  /** A pattern for the whole key, as in `litectl find`. If it has no separator, `*` also matches separators. */
   readonly text: string;
-  readonly isInValues: boolean;
   readonly from?: string | undefined;
 }
 interface FindRequest extends AtRevision {
@@ -352,17 +361,24 @@ export interface LeaseView {
   /** Set if the lease also has keys that the user may not read. The other fields then cover only the readable keys that were found. */
   readonly hasHiddenKeys?: true;
 }
-/** The wait queue of a lock or an election. The first entry is the holder or leader. */
+/** The wait queue of a lock or an election. A key that is "in the way" is no claim on this name, but blocks the later ones. */
 export interface WaitQueue {
   readonly name: string;
-  readonly claims: readonly (ValuePreview & { readonly key: string; readonly lease: string })[];
+  readonly claims: readonly (ValuePreview & {
+    readonly key: string;
+    readonly lease: string;
+    readonly state: ClaimState;
+  })[];
+  /** Number of later keys under the name. */
+  readonly more: number;
 }
+type ClaimState = "holder" | "waiting" | "holder or waiting" | "in the way";
 export interface LeasesResponse {
   readonly leases: readonly LeaseView[];
   /** Total number of leases, which can exceed the length of `leases`. */
   readonly count: number;
   readonly lines: readonly WaitQueue[];
-  /** Explains what is missing for lack of permission. */
+  /** Explains what is missing, for example for lack of permission. */
   readonly note?: string | undefined;
 }
 
@@ -397,7 +413,7 @@ export interface Put {
   /** TTL in seconds of a new lease for the key. If omitted, the key keeps its current lease. */
   readonly ttl?: number | undefined;
   /** The syntax that the value must have. If omitted, the value is not validated. */
-  readonly syntax?: "JSON" | "YAML" | undefined;
+  readonly syntax?: "JSON" | "YAML" | "by name" | undefined;
 }
 export type PutKeyResponse =
   | { readonly kind: "done"; readonly revision: number }
@@ -417,8 +433,7 @@ export interface Count {
  * A delete request. With `revision`, it succeeds only if none of the keys changed after that revision. With `force`, it deletes
  * unconditionally.
  */
-export type Delete = ({ readonly revision: number } | { readonly force: true }) &
-  ({ readonly key: string } | { readonly prefix: string } | PartList);
+export type Delete = ({ readonly revision: number } | { readonly force: true }) & PartList;
 export type DeleteKeysResponse =
   | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
   /**
@@ -427,17 +442,15 @@ export type DeleteKeysResponse =
    */
   | { readonly kind: "conflict"; readonly keys: number; readonly steps: readonly Step[] };
 
-/** An undoable step: the revision of one transaction, and the keys and prefixes that the transaction changed. */
-export interface Step extends PartList {
-  readonly revision: number;
-}
+/** An undoable step: the revision of one transaction, and the keys and prefixes that it changed, or its first and last key. */
+export type Step = { readonly revision: number } & (PartList | Readonly<Record<"first" | "last", string>>);
 
 interface Relocate {
   readonly kind: "copy" | "move";
   readonly from: KeyPart;
   readonly to: string;
-  /** Whether to overwrite a destination key that exists and differs from its source. If false, any such key prevents all writes. */
-  readonly overwrites: boolean;
+  /** The `digest` of a refusal whose conflicts the user has confirmed. Any other conflict prevents all writes. */
+  readonly overwrites?: string | undefined;
 }
 
 /** The result of a copy, rename or import. */
@@ -449,6 +462,8 @@ export interface TransferResult {
   readonly conflicts: number;
   /** The first conflicting key, if known. */
   readonly firstConflict: string | undefined;
+  /** Identifies the state of the destination keys. */
+  readonly digest: string;
 }
 
 export interface RevisionAtTime {
@@ -460,6 +475,7 @@ export interface RevisionAtTime {
 
 export interface Differences {
   readonly differences: readonly (Pick<KeyEvent, "kind" | "key"> & ChangeSummary)[];
+  readonly until: number;
   readonly next: string | undefined;
 }
 
@@ -468,11 +484,19 @@ export interface Revert {
   readonly revision: number;
   /** Whether to delete keys that were created after the revision. */
   readonly deletesNew: boolean;
+  /** The revision up to which the user has seen the changes. */
+  readonly until: number;
+  /** "all" writes nothing if a key under the prefix changed after `until`, and "unchanged" skips such keys. */
+  readonly mode: "preview" | "all" | "unchanged";
 }
 export interface RevertResponse {
   readonly written: number;
   readonly deleted: number;
-  /** Keys that were left unchanged because another client modified them. */
+  /** The first names of each outcome. */
+  readonly first: Readonly<Record<"written" | "deleted", readonly string[]>>;
+  readonly steps: readonly Step[];
+  readonly isOutdated?: true;
+  /** Keys that were left unchanged because they were modified later. */
   readonly conflicts: readonly string[];
   /** Keys that were not restored or deleted because they have or had a lease. */
   readonly skipped: readonly string[];

@@ -135,7 +135,9 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await page.getByRole("alert").getByText('has no setting "c/list"').waitFor();
     await page.getByLabel("--layout").selectOption("traefik-unchecked");
     const plan = page.getByRole("region", { name: "Plan" });
-    await expect.poll(() => plan.innerText()).toMatch(/c\/list\/0 x\s+\+ c\/name prod\s+\+ c\/password (?!.*hunter2)/s);
+    await expect
+      .poll(() => plan.innerText())
+      .toMatch(/c\/list\/0\s+x\s+\+ c\/name\s+prod\s+\+ c\/password (?!.*hunter2)/s);
     await page.getByText("1 null value").waitFor();
     await fixture.button("base.yaml").click();
     await plan.getByText("<b>").waitFor();

@@ -19,7 +19,7 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
   async function conflict() {
     const page = await edit();
     await fixture.put({ a: "theirs" });
-    await page.getByText("Another client has changed the key").waitFor();
+    await page.getByText("The key has changed since you began to edit").waitFor();
     await fixture.button("Compare …").click();
     return page;
   }
@@ -81,7 +81,7 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
       await route.continue();
     });
     await fixture.button("Overwrite").click();
-    await page.getByText("Not saved: another client changed the key just before your save").waitFor();
+    await page.getByText("Not saved: the key changed just before your save").waitFor();
     await fixture.textbox("Current value", "later").waitFor();
     expect(await fixture.stored("a")).toBe("later");
   });
@@ -138,7 +138,7 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await page.getByText("Saved a.").waitFor();
     await fixture.put({ a: "theirs" });
     await fixture.button("Undo").click();
-    await page.getByText("Keys skipped because another client changed them: a.").waitFor();
+    await page.getByText("Keys skipped because they have changed since: a.").waitFor();
     expect(await fixture.stored("a")).toBe("theirs");
   });
 

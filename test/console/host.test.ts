@@ -19,6 +19,8 @@ import { onTerminal } from "../cli/on-terminal.js";
 import { litectl, Member, onNode, residentLitecd } from "../support/member.js";
 import { putAll, type RunningConsole, startConsole } from "./console.js";
 
+const under = (name: string) => [{ kind: "prefix", name }];
+
 let member: Member;
 let client: EtcdClient;
 let readOnly: RunningConsole;
@@ -101,9 +103,7 @@ describe("an API request", () => {
     expect(await callApi(readOnly, "toString", {})).toMatchObject({ status: 404 });
     const headers = { "x-litectl-secret": readOnly.secret };
     expect(await send(readOnly, "/key", { headers, body: "{" })).toMatchObject({ status: 400 });
-    expect((await callApi(readOnly, "search", { text: "[", isInValues: false })).result["error"]).toContain(
-      "[ without a closing ]",
-    );
+    expect((await callApi(readOnly, "search", { text: "[" })).result["error"]).toContain("[ without a closing ]");
   });
 });
 
@@ -325,14 +325,16 @@ describe("writing", () => {
     await client.leases.revoke(own);
   });
 
+  const untilNow = { until: 0, mode: "unchanged", deletesNew: false };
+
   it.each(["undo", "revert"])("%s skips deleted keys that had a lease, whether or not it has ended", async (route) => {
     const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
     await client.put("leases/alive", "", { lease: alive });
     const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
-    const { steps } = (await callApi(writable, "delete", { prefix: "leases/", revision })).result;
+    const { steps } = (await callApi(writable, "delete", { parts: under("leases/"), revision })).result;
     await ended.revoke();
-    const { result } = await callApi(writable, route, { steps, prefix: "leases/", revision, deletesNew: false });
-    expect(result).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: ["leases/alive", "leases/ended"] });
+    const { result } = await callApi(writable, route, { steps, prefix: "leases/", revision, ...untilNow });
+    expect(result).toMatchObject({ written: 0, deleted: 0, conflicts: [], skipped: ["leases/alive", "leases/ended"] });
     expect(await client.count({ prefix: "leases/" })).toBe(0);
     await alive.revoke();
   });
@@ -352,7 +354,7 @@ describe("writing", () => {
     await root.auth.users.grant("ada", "half");
     await root.auth.enable();
     await using limited = await startConsole(small.endpoint, ["--write", "--user=ada:a"]);
-    const { result } = await callApi(limited, "revert", { prefix: "k/", revision, deletesNew: false });
+    const { result } = await callApi(limited, "revert", { prefix: "k/", revision, ...untilNow });
     expect(JSON.stringify(result)).toMatch(/4 keys had been reverted when it failed\..*permission denied/);
   });
 
@@ -361,8 +363,8 @@ describe("writing", () => {
     const revision = Number((await client.put("held/plain", "")).header.revision);
     const key = `held/lock/${lease.id.toString(16)}`;
     await client.put(key, "", { lease });
-    const { result } = await callApi(writable, "revert", { prefix: "held/", revision, deletesNew: true });
-    expect(result).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
+    const { result } = await callApi(writable, "revert", { prefix: "held/", revision, ...untilNow, deletesNew: true });
+    expect(result).toMatchObject({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
     await client.delete({ prefix: "held/" });
   });
 
@@ -371,7 +373,7 @@ describe("writing", () => {
     for (const last of ['{"key":"refused/0","value":"other"}', '{"key":"refused/z","value":"","lease":"7"}']) {
       const payload = {
         prefix: "",
-        content: Buffer.from(valid + last).toString("base64"),
+        files: [{ name: "keys", content: Buffer.from(valid + last).toString("base64") }],
         existing: "skip",
         withLeases: true,
       };
@@ -389,25 +391,25 @@ describe("writing", () => {
   it("deletes the counted keys, and nothing if a key was added since", async () => {
     await client.put("old/1", "");
     await client.put("old/2", "");
-    const { result: counted } = await callApi(writable, "count", { prefix: "old/" });
+    const { result: counted } = await callApi(writable, "count", { parts: under("old/") });
     expect(counted["keys"]).toBe(2);
     await client.put("old/3", "");
     const revision = counted["revision"];
-    expect((await callApi(writable, "delete", { prefix: "old/", revision })).result).toMatchObject({
+    expect((await callApi(writable, "delete", { parts: under("old/"), revision })).result).toMatchObject({
       kind: "conflict",
       keys: 0,
     });
-    const again = (await callApi(writable, "count", { prefix: "old/" })).result;
-    const { result } = await callApi(writable, "delete", { prefix: "old/", revision: again["revision"] });
+    const again = (await callApi(writable, "count", { parts: under("old/") })).result;
+    const { result } = await callApi(writable, "delete", { parts: under("old/"), revision: again["revision"] });
     expect(result).toMatchObject({ kind: "done", keys: 3 });
   });
 
   it("deletes unconditionally only with force: true, and never without --write", async () => {
     await client.put("busy/beat", "");
     for (const guard of [{}, { force: false }, { force: "true" }, { force: true, revision: 1 }]) {
-      expect((await callApi(writable, "delete", { prefix: "busy/", ...guard })).status).toBe(400);
+      expect((await callApi(writable, "delete", { parts: under("busy/"), ...guard })).status).toBe(400);
     }
-    const forced = { prefix: "busy/", force: true };
+    const forced = { parts: under("busy/"), force: true };
     expect((await callApi(readOnly, "delete", forced)).status).toBe(404);
     expect((await callApi(writable, "delete", forced)).result).toMatchObject({ kind: "done", keys: 1 });
   });
@@ -424,7 +426,7 @@ it("rejects an oversized request, and serves the next request on the connection"
 it("preserves the bytes of non-UTF-8 keys in requests and responses", async () => {
   const key = Uint8Array.of(0x62, 0xff, 0x2f, 0x00);
   await client.as(bytes).put(key, Uint8Array.of(0, 1, 2));
-  const { result } = await callApi(readOnly, "search", { text: "b\udcff**", isInValues: false });
+  const { result } = await callApi(readOnly, "search", { text: "b\udcff**" });
   expect(result["found"]).toEqual([{ key: "b\udcff/\0", value: "" }]);
   const found = await callApi(readOnly, "key", { key: "b\udcff/\0" });
   expect(found.result).toMatchObject({ kv: { value: { syntax: "hex", text: expect.stringContaining("00 01 02") } } });
@@ -434,7 +436,7 @@ it("times out a search with a pathological pattern, and serves the next request"
   await client.put(`endless/${"a".repeat(60)}`, "");
   // The standalone binary's regular expression engine finishes this match.
   await using running = await startConsole(member.endpoint, [], undefined, onNode("litectl"));
-  const { result } = await callApi(running, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
+  const { result } = await callApi(running, "search", { text: `endless/${"*a".repeat(20)}b` });
   expect(result["error"]).toMatch(/^matching the pattern against key .* timed out after 1s/);
   expect(await callApi(running, "key", { key: "app/name" })).toMatchObject({ status: 200 });
 });

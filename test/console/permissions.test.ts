@@ -76,7 +76,7 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
       { kind: "prefix", name: "zoo/", keys: 1 },
     ]);
     expect(await all("level", { prefix: "app/" }, "branches")).toHaveLength(2);
-    const found = await all("search", { text: "o", isInValues: true }, "found");
+    const found = await all("search", { text: "*o*" }, "found");
     expect(found).toMatchObject([{ key: "motto" }, { key: "zoo/lion" }]);
   });
 
@@ -209,7 +209,7 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect(await callApi("key", { key: "other/x" })).toEqual({ error: "etcdserver: permission denied" });
     expect((await callApi("snapshot", {}))["error"]).toMatch(/^(?:etcdserver|auth): permission denied$/);
     expect(await callApi("access", {})).toMatchObject({
-      problem: "Not all users are shown: etcdserver: permission denied",
+      problem: "Not all users are shown, because that needs the root role.",
       users: [
         { name: "ada", roles: ["visitor"], rights: ["read under app/", "read motto", "read and write under zoo/"] },
       ],

@@ -1,12 +1,16 @@
 /** The console's host with authentication enabled, while the cluster loses and regains its quorum. */
+
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it, vi } from "vitest";
 import type { ConnectedCluster } from "../../src/admin/connected-cluster.js";
 import { createClient } from "../../src/client/index.js";
+import { Quorum } from "../../src/console/host/quorum-fallback.js";
+import { isOutage } from "../../src/console/host/request-context.js";
 import { keepTokenAlive } from "../../src/console/host/token-refresh.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
+import { freePort } from "../support/free-ports.js";
 import { type Program, residentLitecd } from "../support/member.js";
 import { type RunningConsole, startConsole } from "./console.js";
 import { servers } from "./fixture.js";
@@ -65,7 +69,7 @@ describe.concurrent("without a quorum", () => {
         stale("sizes", { prefix: "" }, { parts: [{ name: "app/" }] }),
         stale("previews", { keys: ["app/host"] }, { previews: [{ value: "pg-7" }] }),
         stale("find", { words: ["pg"], among: "values" }, { found: [{ key: "app/host" }] }),
-        stale("search", { text: "pg", isInValues: true }, { found: [{ key: "app/host" }] }),
+        stale("search", { text: "*host" }, { found: [{ key: "app/host" }] }),
         stale("download", { key: "app/host" }, { path: expect.any(String) }),
         test.expect
           .poll(() => callApi(running, "history", { key: "app/host" }), eventually)
@@ -130,7 +134,7 @@ it.each([
   };
   vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
   try {
-    const refresh = keepTokenAlive(cluster as unknown as ConnectedCluster);
+    const refresh = keepTokenAlive({ cluster: cluster as unknown as ConnectedCluster });
     vi.advanceTimersByTime(120_000);
     refresh[Symbol.dispose]();
     vi.advanceTimersByTime(120_000);
@@ -138,4 +142,23 @@ it.each([
     vi.useRealTimers();
   }
   expect(reads).toEqual(expected);
+});
+
+it("immediately fails a read that needs a quorum while the quorum is known to be lost", async () => {
+  const endpoints = [`127.0.0.1:${await freePort()}`];
+  await using client = createClient({ endpoints });
+  const cluster = {
+    client,
+    endpoints,
+    deadline: () => ({ timeoutMs: 50 }),
+    at: () => ({}),
+    web: (url: string) => ({ url }),
+  };
+  const quorum = new Quorum({ cluster: cluster as never }, () => []);
+  await quorum.probe();
+  const read = vi.fn<() => Promise<object>>();
+  const error = await quorum.readOrExplain({ options: {} } as never, read).catch((reason: unknown) => reason);
+  expect(String(error)).toContain("until the cluster has a quorum again");
+  expect([isOutage(error), read.mock.calls]).toEqual([true, []]);
+  await quorum.probe();
 });

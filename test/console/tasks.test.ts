@@ -77,7 +77,7 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     await press("Edit");
     await hand.type(page.getByRole("textbox", { name: "New value" }), "0");
     await fixture.put({ web: "image: store\r\nport: 80\r\nreplicas: 7" });
-    await page.getByRole("alert").getByText("Another client has changed the key").waitFor();
+    await page.getByRole("alert").getByText("The key has changed since you began to edit").waitFor();
     await fixture.audit();
     await press("Compare …");
     await fixture.textbox("Current value", "image: store").waitFor();

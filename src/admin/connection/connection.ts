@@ -53,6 +53,7 @@ export async function openConnection(
   flags: ConnectionFlags,
   given: ReadonlyMap<string, unknown>,
   interaction: UserInteraction = nonInteractive,
+  program = "litectl",
 ): Promise<Connection> {
   const discovered = await discoverEndpoints(flags, interaction.notify);
   const endpoints = discovered.length > 0 ? discovered : splitEndpoints(flags.endpoints);
@@ -61,6 +62,7 @@ export async function openConnection(
   const address = (endpoint: string): string => withScheme(endpoint, secure);
   const options: Omit<ClientOptions, "endpoints"> = {
     ...(secure ? { tls: tlsOptions(flags) } : {}),
+    name: process.env["LITECTL_CLIENT_NAME"] || program,
     routing: "spread",
     requireLeader: false, // only watches require a leader
     retry: { maxAttempts: Number.POSITIVE_INFINITY }, // retries are bounded by deadlines
@@ -118,7 +120,9 @@ async function login(
     using _ = interaction.noteWaiting(client);
     const timeoutMs = milliseconds(flags["dial-timeout"]);
     try {
-      return (await client.raw.auth.authenticate({ name, password }, { timeoutMs })).token;
+      // A member that is cut off from its peers would hold the login until the deadline.
+      const call = { timeoutMs, requireLeader: options.endpoints.length > 1 };
+      return (await client.raw.auth.authenticate({ name, password }, call)).token;
     } catch (error) {
       if (isEtcdError(error, "AuthNotEnabled")) return noToken;
       throw markDialError(error);

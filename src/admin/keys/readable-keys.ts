@@ -117,42 +117,45 @@ export async function readableBy(cluster: ConnectedCluster): Promise<readonly In
   const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
   const all = await ignoreError(cluster.client.list({ all: true }, reading), "PermissionDenied");
   if (all !== undefined) return everything;
-  return await grantedTo(cluster, "read", options);
+  return (await grantedTo(cluster, options)).readable;
 }
 
-/**
- * Returns the key intervals that the user can write: all keys if authentication is not in use, and otherwise the intervals that the user's
- * roles grant. Propagates RPC errors.
- */
-export async function writableBy(cluster: ConnectedCluster, options: CallOptions): Promise<readonly Interval[]> {
-  if (effectiveUser(cluster) === "") return everything;
+export interface Grants {
+  readonly readable: readonly Interval[];
+  readonly writable: readonly Interval[];
+  /** Whether the user has the root role, or authentication is not in use. */
+  readonly isRoot: boolean;
+}
+
+export const fullAccess: Grants = { readable: everything, writable: everything, isRoot: true };
+
+/** Returns what the user may do. Needs a quorum if there is a user. Propagates RPC errors, such as that of a missing login. */
+export async function readGrants(cluster: ConnectedCluster, options: CallOptions): Promise<Grants> {
+  if (effectiveUser(cluster) === "") return { ...fullAccess, readable: await readableBy(cluster) };
   const { auth } = cluster.client.raw;
   try {
-    if (!(await auth.authStatus({}, options)).enabled) return everything;
+    if (!(await auth.authStatus({}, options)).enabled) return fullAccess;
   } catch (error) {
     // Some servers allow AuthStatus only for root, so a denial means that authentication is enabled.
-    if (isEtcdError(error, "PermissionDenied")) return await grantedTo(cluster, "write", options);
+    if (isEtcdError(error, "PermissionDenied")) return await grantedTo(cluster, options);
     if (!isEtcdError(error, "Unsupported")) throw error;
     // etcd 3.4 lacks AuthStatus. UserList succeeds only without authentication, or for root.
-    if ((await ignoreError(auth.userList({}, options), "PermissionDenied")) !== undefined) return everything;
+    if ((await ignoreError(auth.userList({}, options), "PermissionDenied")) !== undefined) return fullAccess;
   }
-  return await grantedTo(cluster, "write", options);
+  return await grantedTo(cluster, options);
 }
 
-async function grantedTo(
-  cluster: ConnectedCluster,
-  operation: keyof typeof insufficientType,
-  options: CallOptions,
-): Promise<readonly Interval[]> {
+async function grantedTo(cluster: ConnectedCluster, options: CallOptions): Promise<Grants> {
   const { roles } = await cluster.client.raw.auth.userGet({ name: effectiveUser(cluster) }, options);
-  if (roles.includes("root")) return everything;
+  if (roles.includes("root")) return fullAccess;
   const responses = await mapConcurrently(roles, (role) => cluster.client.raw.auth.roleGet({ role }, options));
-  const intervals = responses.flatMap(({ perm }) => {
-    return perm
-      .filter(({ permType }) => permType !== insufficientType[operation])
-      .map(({ key, rangeEnd }) => rangeToInterval(key, rangeEnd));
-  });
-  return merged(intervals);
+  const allowing = (operation: keyof typeof insufficientType): readonly Interval[] => {
+    const granted = responses
+      .flatMap(({ perm }) => perm)
+      .filter(({ permType }) => permType !== insufficientType[operation]);
+    return merged(granted.map(({ key, rangeEnd }) => rangeToInterval(key, rangeEnd)));
+  };
+  return { readable: allowing("read"), writable: allowing("write"), isRoot: false };
 }
 
 /** Returns the user name under which the server authenticates this client: the login name, or else the certificate's common name. */

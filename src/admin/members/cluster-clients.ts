@@ -43,15 +43,17 @@ export interface ClusterClients {
 export const clientsNotCounted = "the server is etcd, where this is not available";
 
 export async function fetchMemberClients(
-  { cluster, timeoutMs }: Probe,
+  { cluster, timeoutMs, grants }: Probe,
   endpoint: string,
   request: Partial<ClientLoadRequest>,
 ): Promise<Fetched<ClientLoadResponse>> {
+  const denied = unknown("only a user with the root role may see the clients");
+  if (grants?.().isRoot === false) return denied;
   try {
     return known(await cluster.client.raw.clients.clientLoad(request, cluster.at(endpoint, { timeoutMs })));
   } catch (error) {
     if (isEtcdError(error) && error.grpcStatus === Code.UNIMPLEMENTED) return unknown(clientsNotCounted);
-    return isDenied(error) ? unknown("only a user with the root role may see the clients") : toUnknown(error);
+    return isDenied(error) ? denied : toUnknown(error);
   }
 }
 

@@ -97,8 +97,8 @@ export class LoadSampler {
   }
 
   /** Takes the first sample. Throws OperationError if no endpoint returns the member list. */
-  static async start(cluster: ConnectedCluster, counter: Counter): Promise<LoadSampler> {
-    const probe = { cluster, timeoutMs: Math.min(responseTimeoutMs, cluster.deadline().timeoutMs) };
+  static async start(cluster: ConnectedCluster, counter: Counter, grants?: Probe["grants"]): Promise<LoadSampler> {
+    const probe = { cluster, grants, timeoutMs: Math.min(responseTimeoutMs, cluster.deadline().timeoutMs) };
     return new LoadSampler(probe, counter, await takeSample(probe, counter));
   }
 

@@ -2,15 +2,18 @@
  * Finds the members of a cluster and checks which of them respond. Fetches the member list from the configured endpoints, then queries each
  * member at its advertised URLs. An unresponsive member delays the result by one call timeout.
  */
+
 import { setTimeout as delay } from "node:timers/promises";
 import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
+import { keyBytes } from "../../base/keys/keys.js";
 import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
 import { forceNewClusterAdvice } from "../health/quorum-checks.js";
 import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknown } from "../health/types.js";
+import type { Grants } from "../keys/readable-keys.js";
 import { OperationError } from "../operation-error.js";
 import { moveMetadata } from "../transfer/fence-calls.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
@@ -73,6 +76,8 @@ function describeError(error: unknown): string {
 export interface Probe {
   readonly cluster: ConnectedCluster;
   readonly timeoutMs: number;
+  /** The user's current permissions, if known. A probe that is repeated then sends no requests that would be denied. */
+  readonly grants?: (() => Grants) | undefined;
 }
 
 /**
@@ -261,12 +266,12 @@ async function statusAt(probe: Probe, endpoint: string, memberId: bigint): Promi
 
 /** Returns the latency of a linearizable or serializable read, in ms. A permission error counts as a successful read. */
 export async function timeRead(
-  { cluster, timeoutMs }: Probe,
+  { cluster, timeoutMs, grants }: Probe,
   endpoint: string,
   { serializable = false } = {},
 ): Promise<number> {
   const startedMs = performance.now();
-  const request = { key: Buffer.from("health"), serializable };
+  const request = { key: keyBytes(grants?.().readable[0]?.start || "health"), serializable };
   try {
     const targetedOptions = { ...cluster.at(endpoint, { timeoutMs, metadata: moveMetadata }), timeoutMs };
     await retryUnlessNoLeader(targetedOptions, (options) => cluster.client.raw.kv.range(request, options));

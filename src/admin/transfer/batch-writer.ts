@@ -1,10 +1,12 @@
 /** Writes keys in batches. Each batch is a transaction that compares every key with its last observed state. */
+
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go/go-formats.js";
 import { oversizedItem } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
+import type { Preview } from "./preview.js";
 
 /** The desired state of a key at the destination. */
 export interface Entry {
@@ -14,8 +16,17 @@ export interface Entry {
   readonly lease: bigint;
 }
 
-/** Receives an entry that is new or differs, and the value that its key has now. */
-export type DifferenceListener = (entry: Entry, stored: Uint8Array | undefined) => void;
+export interface WriteRules {
+  readonly existing: Existing;
+  /** Whether an existing key keeps its lease, because the source has no leases. */
+  readonly keepsLeases?: boolean;
+  /** Filled by a dry run. A later write fails instead of replacing anything else. */
+  readonly preview?: Preview;
+  /** In a dry run, receives each entry that is new or differs, and the current state of its key. */
+  readonly onDifference?: (entry: Entry, stored: KeyValue | undefined) => void;
+  /** Receives the keys and the revision of each committed write. */
+  readonly onCommit?: (keys: readonly Uint8Array[], revision: bigint) => void;
+}
 
 /** How to handle a key that already exists with a different value or lease. */
 export type Existing = "refuse" | "skip" | "overwrite";
@@ -49,19 +60,21 @@ export function contentionError(firstKey: Uint8Array | undefined): OperationErro
  */
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
-  private readonly existing: Existing;
+  private readonly rules: WriteRules;
 
-  constructor(cluster: ClusterCalls, existing: Existing) {
+  constructor(cluster: ClusterCalls, rules: WriteRules) {
     this.cluster = cluster;
-    this.existing = existing;
+    this.rules = rules;
   }
 
   /** Returns the outcomes that `write` would have, without writing. */
-  async preview(entries: readonly Entry[], onDifference?: DifferenceListener): Promise<readonly WriteOutcome[]> {
+  async preview(entries: readonly Entry[]): Promise<readonly WriteOutcome[]> {
     const seen = await this.read(entries);
-    return entries.map((entry, index) => {
-      const outcome = writeOutcome(entry, seen[index], this.existing);
-      if (outcome !== "unchanged") onDifference?.(entry, seen[index]?.value);
+    return entries.map((given, index) => {
+      const stored = seen[index];
+      const { entry, outcome } = this.resolve(given, stored);
+      if (stored !== undefined) this.rules.preview?.record(entry.key, stored);
+      if (outcome !== "unchanged") this.rules.onDifference?.(entry, stored);
       return outcome;
     });
   }
@@ -77,18 +90,19 @@ export class BatchWriter {
   }
 
   /**
-   * Writes the entries in one transaction. Most keys are new, so the first attempt assumes that none of the keys exist. If a compare fails,
-   * the failure branch reads the current key-value pairs for the next attempt.
+   * Writes the entries in one transaction. Most keys are new, so without a preview the first attempt assumes that none exist. If a compare
+   * fails, the failure branch reads the current key-value pairs for the next attempt.
    */
   private async writeWithRetries(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
-    let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
+    const { preview, onCommit } = this.rules;
+    let seen = preview === undefined ? [] : await this.read(entries);
     for (let round = 0; round < attemptsMax; round++) {
-      const outcomes = entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
+      const steps = entries.map((entry, index) => ({ ...this.resolve(entry, seen[index]), seen: seen[index] }));
+      const outcomes = steps.map(({ outcome }) => outcome);
       if (outcomes.includes("conflict")) return outcomes.map((outcome) => (isWrite(outcome) ? undefined : outcome));
-      const writes = entries.flatMap((entry, index) =>
-        isWrite(outcomes[index]) ? [{ entry, seen: seen[index] }] : [],
-      );
+      const writes = steps.filter(({ outcome }) => isWrite(outcome));
       if (writes.length === 0) return outcomes;
+      for (const step of writes) preview?.check(step.entry.key, step.seen);
       const request: rpc.DeepPartial<rpc.TxnRequest> = {
         compare: writes.map(({ entry, seen: before }) => compareUnchanged(entry.key, before)),
         success: writes.map(({ entry }) => put(entry)),
@@ -97,7 +111,13 @@ export class BatchWriter {
       // If the response is lost, the client checks the first key's history to find out whether the write committed.
       const options = { ...this.cluster.longDeadline(), retry: "idempotent" } as const;
       const response = await this.cluster.client.raw.kv.txn(request, options);
-      if (response.succeeded) return outcomes;
+      if (response.succeeded) {
+        onCommit?.(
+          writes.map(({ entry }) => entry.key),
+          response.header?.revision ?? 0n,
+        );
+        return outcomes;
+      }
       seen = keysIn(response);
     }
     throw contentionError(entries[0]?.key);
@@ -107,12 +127,21 @@ export class BatchWriter {
    * Writes a value that is too large to fit in one request together with a compare. Reads the key and then puts it in a second request. A
    * concurrent change between the two requests is overwritten.
    */
-  private async putWithoutCompare(entry: Entry): Promise<WriteOutcome> {
-    const [seen] = await this.read([entry]);
-    const outcome = writeOutcome(entry, seen, this.existing);
-    if (isWrite(outcome))
-      await this.cluster.client.raw.kv.put(putRequest(entry), { ...this.cluster.longDeadline(), retry: "idempotent" });
+  private async putWithoutCompare(given: Entry): Promise<WriteOutcome> {
+    const [seen] = await this.read([given]);
+    const { entry, outcome } = this.resolve(given, seen);
+    if (!isWrite(outcome)) return outcome;
+    this.rules.preview?.check(entry.key, seen);
+    const options = { ...this.cluster.longDeadline(), retry: "idempotent" } as const;
+    const { header } = await this.cluster.client.raw.kv.put(putRequest(entry), options);
+    this.rules.onCommit?.([entry.key], header?.revision ?? 0n);
     return outcome;
+  }
+
+  /** Returns what to write to a key that has the state `seen`, and the outcome. */
+  private resolve(given: Entry, seen: KeyValue | undefined): { entry: Entry; outcome: WriteOutcome } {
+    const entry = this.rules.keepsLeases === true ? { ...given, lease: seen?.lease ?? 0n } : given;
+    return { entry, outcome: writeOutcome(entry, seen, this.rules.existing) };
   }
 
   private async read(entries: readonly Entry[]): Promise<readonly (KeyValue | undefined)[]> {

@@ -14,12 +14,13 @@ import {
   type Entry,
   entryBytes,
   type WriteOutcome,
+  type WriteRules,
   writeOutcome,
 } from "./batch-writer.js";
 import { LeaseImporter } from "./import-leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
-export interface Relocation {
+export interface Relocation extends Pick<WriteRules, "preview"> {
   readonly kind: "copy" | "move";
   /** "key" selects only the key that equals `move.prefix`. "prefix" selects all keys that start with `move.prefix`. */
   readonly range: "key" | "prefix";
@@ -74,7 +75,7 @@ export class RelocationRun implements Disposable {
   constructor({ cluster, destination }: ClusterPair, plan: Relocation) {
     this.cluster = cluster;
     this.plan = plan;
-    this.writer = new BatchWriter(destination, plan.existing);
+    this.writer = new BatchWriter(destination, plan);
     if (destination !== cluster) this.leases = new LeaseImporter(destination, { time: "granted", mode: plan.mode });
   }
 
@@ -166,6 +167,7 @@ export class RelocationRun implements Disposable {
       const found = results.map(({ kvs }) => kvs[0]);
       states = entries.map(({ key }, at) => {
         const source = found[2 * at];
+        if (source !== undefined) this.plan.preview?.check(key, found[2 * at + 1]);
         return { entry: source && toSourceEntry(this.plan, source, key), there: found[2 * at + 1] };
       });
     }

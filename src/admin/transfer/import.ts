@@ -5,23 +5,15 @@ import { keyText } from "../../base/keys/keys.js";
 import { Batcher } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
-import {
-  BatchWriter,
-  type DifferenceListener,
-  type Entry,
-  type Existing,
-  entryBytes,
-  type WriteOutcome,
-} from "./batch-writer.js";
+import { BatchWriter, type Entry, entryBytes, type WriteOutcome, type WriteRules } from "./batch-writer.js";
 import type { ContentRecord, KeyRecord } from "./export-format.js";
 import { LeaseImporter, type LeaseTime } from "./import-leases.js";
 import { lineError, type Numbered } from "./import-reader.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 import { AuthImporter } from "./users-and-roles.js";
 
-export interface ImportPlan {
+export interface ImportPlan extends WriteRules {
   readonly move: PrefixMapping;
-  readonly existing: Existing;
   readonly leaseTime: LeaseTime;
   readonly withAuth: boolean;
   /** Maximum operations per transaction. */
@@ -30,8 +22,6 @@ export interface ImportPlan {
   readonly requestBytesMax?: number | undefined;
   /** "dry-run" writes nothing and only counts the outcomes. */
   readonly mode: "dry-run" | "write";
-  /** Called in a dry run. */
-  readonly onDifference?: DifferenceListener;
 }
 
 /** The number of keys with each outcome. */
@@ -118,7 +108,7 @@ export class Import implements Disposable {
 
   constructor(cluster: ClusterCalls, plan: ImportPlan) {
     this.plan = plan;
-    this.writer = new BatchWriter(cluster, plan.existing);
+    this.writer = new BatchWriter(cluster, plan);
     this.batcher = new Batcher<Entry>(entryBytes, { items: plan.opsMax });
     this.leases = new LeaseImporter(cluster, { time: plan.leaseTime, mode: plan.mode });
     this.auth = new AuthImporter(cluster, plan);
@@ -220,9 +210,7 @@ export class Import implements Disposable {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
       await this.batcher.all(entries, async (part) => {
-        const outcomes = await (this.plan.mode === "dry-run"
-          ? this.writer.preview(part, this.plan.onDifference)
-          : this.writer.write(part));
+        const outcomes = await (this.plan.mode === "dry-run" ? this.writer.preview(part) : this.writer.write(part));
         for (const [index, outcome] of outcomes.entries()) {
           if (outcome === "conflict") this.conflict(`key ${goQuote(part[index]?.key ?? "")}`);
           else if (outcome !== undefined) this.counts[outcome]++;

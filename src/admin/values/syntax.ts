@@ -14,9 +14,14 @@ export async function detectSyntax(text: string): Promise<Syntax | undefined> {
   return areCollections && documents.length > 0 ? "YAML" : undefined;
 }
 
+/** Returns the syntax that a key's extension implies. */
+export function syntaxByName(key: string): Syntax | undefined {
+  return /\.json$/i.test(key) ? "JSON" : /\.ya?ml$/i.test(key) ? "YAML" : undefined;
+}
+
 /** Returns the first syntax error with its line number, or undefined if the text is valid. */
 export async function syntaxProblem(syntax: Syntax, text: string): Promise<string | undefined> {
-  if (syntax === "JSON") return jsonProblem(text);
+  if (syntax === "JSON") return jsonProblem(text) ?? findDuplicateField(text);
   const documents = await parseYaml(text);
   return typeof documents === "string" ? documents : undefined;
 }
@@ -38,7 +43,7 @@ async function parseYaml(text: string): Promise<readonly unknown[] | string> {
   }
 }
 
-function jsonProblem(text: string): string | undefined {
+export function jsonProblem(text: string): string | undefined {
   try {
     JSON.parse(text);
     return undefined;
@@ -49,4 +54,18 @@ function jsonProblem(text: string): string | undefined {
     const line = text.slice(0, Number(position[1])).split("\n").length;
     return `${message.slice(0, position.index)} at line ${line}`;
   }
+}
+
+/** Parsers disagree on which of two fields with one name wins. `json` must be valid. */
+function findDuplicateField(json: string): string | undefined {
+  const open: Set<unknown>[] = [];
+  for (const { 0: token, 1: quoted = "", 2: colon, index } of json.matchAll(
+    /("[^"\\]*(?:\\.[^"\\]*)*")(\s*:)?|[{}]/g,
+  )) {
+    if (token === "{") open.push(new Set());
+    else if (token === "}") open.pop();
+    else if (colon !== undefined && open.at(-1)?.size === open.at(-1)?.add(JSON.parse(quoted)).size)
+      return `duplicate field ${quoted} at line ${json.slice(0, index).split("\n").length}`;
+  }
+  return undefined;
 }

@@ -103,7 +103,7 @@ async function openContextSession(
     throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of user ${user}: ${hint}`);
   }
   const { openContext } = await import("../transfer/destination.js");
-  return await openContext(mainSession, name);
+  return await openContext(mainSession, name, "litectl console");
 }
 
 /** Serves the console, prints its URL and opens a browser, then waits for a signal. Throws Failure if the port is in use. */

@@ -71,8 +71,9 @@ export async function editKey(session: Session, key: Uint8Array, options: EditOp
   const before = await readKeyState(session, key);
   const text = readableText(before?.value ?? new Uint8Array());
   if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${binaryValueHint}`);
-  const { detectSyntax } = await import("../../admin/values/syntax.js");
-  const syntax = options.syntax === "keep" ? await detectSyntax(text) : undefined;
+  const { detectSyntax, syntaxByName } = await import("../../admin/values/syntax.js");
+  const expected = before === undefined ? syntaxByName(Buffer.from(key).toString()) : await detectSyntax(text);
+  const syntax = options.syntax === "keep" ? expected : undefined;
   const form = editedForm(text);
   const draft = await Draft.create(Buffer.from(form.text), draftFileName(key, syntax));
   const task: EditTask = { form, syntax, editor: options.editor, draft };

@@ -32,6 +32,8 @@ export interface SessionConfig {
   /** The active context (a saved connection), if any. */
   readonly context?: NamedContext | undefined;
   readonly printer: ResultPrinter;
+  /** The name in the server's list of clients. */
+  readonly program?: string | undefined;
   /** Whether to raise the default of `--max-request-bytes`, so that the server decides whether a transaction is too large. */
   readonly sendsLargeRequests?: boolean;
   /** Replaces `--dial-timeout` for a new connection. `litectl shell` still reuses the one that it has. */
@@ -92,6 +94,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
         { ...config.values, "dial-timeout": config.dialTimeout ?? config.values["dial-timeout"] },
         config.given,
         createPrompter(config.context?.passwordCommand),
+        config.program,
       );
       if (member === "") return connection;
       const { connectionTo } = await import("../../admin/members/find-member-endpoint.js");

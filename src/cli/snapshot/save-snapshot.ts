@@ -1,6 +1,6 @@
 /** Saves a member's snapshot to a pipe, or to a file that is renamed into place only when complete. */
 import { createHash } from "node:crypto";
-import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { findSource, type Source } from "../../admin/members/snapshot-source.js";
 import { type PendingFile, writeAtomically } from "../../base/files/atomic-write.js";
 import { fileName } from "../../base/files/file-names.js";
 import { byteText } from "../../base/go/go-formats.js";
@@ -101,48 +101,26 @@ async function receive(
   return version;
 }
 
-/** Describes why a snapshot from a member without a leader may be stale. */
-export function staleSource(endpoint: string): string {
-  return `${endpoint} has no leader or is paused for lack of disk space, so its data may lack the latest writes`;
-}
-
-export interface Source {
-  readonly endpoint: string;
-  readonly status: StatusResponse;
-}
-
 /**
- * Chooses the endpoint to take a snapshot from: the first one that responds and has a leader. A member without a leader may be stale, so it
- * is chosen only as a last resort.
- *
- * Throws Failure (exit code 5) if the endpoints belong to different clusters, because a backup of one cluster would miss the data of the
- * others.
+ * Chooses the endpoint to take a snapshot from. Throws Failure (exit code 5) if the endpoints belong to different clusters, because a
+ * backup of one cluster would miss the data of the others.
  */
 export async function selectSource(session: Session, signal?: AbortSignal): Promise<Source> {
   const { separateStoresProblem } = await import("../../admin/health/diagnosis.js");
-  const problem = await separateStoresProblem(session, session.endpoints);
+  const problem =
+    session.endpoints.length === 0 ? "no endpoints" : await separateStoresProblem(session, session.endpoints);
   if (problem !== undefined) throw snapshotFailure(problem);
-  const leaderless: Source[] = [];
-  const decided = new AbortController();
-  const call = {
-    ...session.deadline(),
-    signal: AbortSignal.any([...(signal === undefined ? [] : [signal]), decided.signal]),
-  };
-  const probe = async (endpoint: string): Promise<Source> => {
-    const status = await session.raw.maintenance.status({}, session.at(endpoint, call));
-    if (status.leader !== 0n) return { endpoint, status };
-    leaderless.push({ endpoint, status });
-    throw snapshotFailure(`${endpoint} has no leader`);
-  };
-  try {
-    return await Promise.any(session.endpoints.map(probe));
-  } catch (error) {
-    signal?.throwIfAborted();
-    if (leaderless[0] !== undefined) return leaderless[0];
-    throw error instanceof AggregateError && error.errors.length > 0
-      ? error.errors[0]
-      : snapshotFailure("no endpoints");
-  } finally {
-    decided.abort();
-  }
+  return await findSource(session, session.endpoints, signal);
+}
+
+/**
+ * Like `selectSource`, but throws Failure if the member's data may be stale. A stale snapshot looks recent, so retention would remove good
+ * ones in its favour, and `snapshot verify --max-age` would still pass.
+ */
+export async function selectCurrentSource(session: Session, signal?: AbortSignal): Promise<Source> {
+  const source = await selectSource(session, signal);
+  if (source.doubt === undefined) return source;
+  throw snapshotFailure(
+    `${source.doubt}; to take a snapshot anyway, run 'litectl snapshot save' with only that endpoint`,
+  );
 }

@@ -151,11 +151,12 @@ export async function openDestinationForWrite(
 }
 
 /** Opens a session with the cluster of the named context. The caller must close the session. Throws Failure. */
-export async function openContext(current: Session, name: string): Promise<Session> {
+export async function openContext(current: Session, name: string, program?: string): Promise<Session> {
   const { Session: SessionClass } = await import("../session/session.js");
   return SessionClass.open({
     ...(await settingsFromContext({ "dest-context": name }, current.values)),
     printer: current.printer,
+    program,
   });
 }
 

@@ -63,11 +63,13 @@ export async function importFrom(
     records: () => (entries === undefined ? readExport(source.chunks(), { hash, onEnd }) : toRecords(entries)),
   };
   const requestBytesMax = Number(session.values["max-request-bytes"]) || undefined;
-  await importRecords(session, { ...plan, requestBytesMax }, input).catch((error: unknown) => {
-    if (!(error instanceof OperationError)) throw error;
-    const message = withFormatAdvice(error.message, source);
-    throw message === error.message ? error : new OperationError(error.kind, message);
-  });
+  await importRecords(session, { ...plan, requestBytesMax, keepsLeases: entries !== undefined }, input).catch(
+    (error: unknown) => {
+      if (!(error instanceof OperationError)) throw error;
+      const message = withFormatAdvice(error.message, source);
+      throw message === error.message ? error : new OperationError(error.kind, message);
+    },
+  );
 }
 
 async function importRecords(session: Session, plan: ImportPlan, input: Input): Promise<void> {

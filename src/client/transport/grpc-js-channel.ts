@@ -22,6 +22,7 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
   return {
     "grpc.max_receive_message_length": settings.responseBytesMax ?? -1,
     "grpc.max_send_message_length": -1,
+    ...(settings.name ? { "grpc.secondary_user_agent": `(${settings.name})` } : {}),
     "grpc.initial_reconnect_backoff_ms": reconnectBackoffMs.initial,
     "grpc.max_reconnect_backoff_ms": reconnectBackoffMs.max,
     // Repeat the DNS lookup after each failed attempt, since a member may have restarted with a different address. By default, grpc-js

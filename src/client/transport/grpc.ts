@@ -57,7 +57,7 @@ class GrpcConnection implements Connection {
     this.settings = settings;
     this.url = parseEndpoint(endpoint, settings.tls !== undefined);
     this.connector = connectorFor(this.url, settings);
-    this.fields = new RequestFields(this.url, settings.tls?.serverName);
+    this.fields = new RequestFields(this.url, settings);
     this.pings = settings.keepAlive === false ? undefined : { ...settings.keepAlive };
   }
 
@@ -218,7 +218,7 @@ function waitForAttempt(attempt: Promise<void>, { timeoutMs, timeoutError, signa
 }
 
 /** Headers set by the transport. The caller's metadata cannot override these headers. */
-const transportFields = { "content-type": "application/grpc", te: "trailers", "user-agent": `litecd/${litecdVersion}` };
+const transportFields = { "content-type": "application/grpc", te: "trailers" };
 
 const keySyntax = /^[0-9a-z_.-]+$/;
 const valueSyntax = /^[ -~]*$/;
@@ -235,11 +235,13 @@ interface CachedFields {
 class RequestFields {
   private readonly scheme: string;
   private readonly authority: string;
+  private readonly userAgent: string;
   private readonly cache = new WeakMap<WireCall["metadata"], Map<string, CachedFields>>();
 
-  constructor({ secure, authority }: EndpointUrl, serverName: string | undefined) {
+  constructor({ secure, authority }: EndpointUrl, { tls, name }: ConnectionSettings) {
+    this.userAgent = `litecd/${litecdVersion}${name ? ` (${name})` : ""}`;
     this.scheme = secure ? "https" : "http";
-    this.authority = (secure ? serverName : undefined) ?? authority;
+    this.authority = (secure ? tls?.serverName : undefined) ?? authority;
   }
 
   of(path: string, { metadata, deadlineMs, isPatient = false }: WireCall): readonly string[] {
@@ -255,6 +257,7 @@ class RequestFields {
       ":authority": this.authority,
       ...normalizeMetadata(metadata),
       ...transportFields,
+      "user-agent": this.userAgent,
       ...(timeoutMs === undefined ? {} : { "grpc-timeout": timeoutText(timeoutMs) }),
     }).flat();
     byPath.set(path, { timeoutMs, fields });

@@ -199,6 +199,8 @@ export interface LogEntry {
 
 /** The settings that the client passes to each connection. */
 export interface ConnectionSettings {
+  /** The program's name, for the user agent. */
+  readonly name?: string | undefined;
   /** The client's `tls` option. An endpoint's scheme can require TLS even if this is undefined. */
   readonly tls: TlsOptions | undefined;
   /** The client's `interceptors` option. */

@@ -3,24 +3,16 @@
  * enabled.
  */
 
-import { MomentReader } from "../../admin/changes/moment-reader.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
-import {
-  effectiveUser,
-  everything,
-  isEverything,
-  rangeText,
-  readableBy,
-  writableBy,
-} from "../../admin/keys/readable-keys.js";
-import type { Interval } from "../../base/keys/keys.js";
+import { effectiveUser, fullAccess, isEverything, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
 import { isEtcdError } from "../../client/index.js";
-import type { ApiMethod, ApiRequest, ApiResponse, ConsoleInfo } from "../messages.js";
+import type { ApiMethod, ApiRequest, ApiResponse, ConsoleInfo, Updates } from "../messages.js";
+import { loginAlert } from "./handlers/alerts.js";
 import { find, getPreviews, listLevel, measureSizes, search } from "./handlers/browse.js";
 import { ChangeFeed } from "./handlers/change-feed.js";
 import { listChanges } from "./handlers/change-list.js";
 import { getClients } from "./handlers/clients.js";
-import { ClusterMonitor } from "./handlers/cluster-monitor.js";
+import { ClusterMonitor, unknownFigures } from "./handlers/cluster-monitor.js";
 import type { Downloads } from "./handlers/downloads.js";
 import { handleFavourites } from "./handlers/favourites.js";
 import { compareWithRevision, getRevisionAt } from "./handlers/historical-reads.js";
@@ -28,8 +20,9 @@ import { getChange, getHistory, getKey } from "./handlers/key-details.js";
 import { getLease, getTtls, listLeases, revokeLease } from "./handlers/leases.js";
 import { countUsage } from "./handlers/usage.js";
 import { getAccess, getWritePermission } from "./handlers/users-and-roles.js";
+import { Permissions } from "./permissions.js";
 import { Quorum } from "./quorum-fallback.js";
-import type { RequestContext, Scope } from "./request-context.js";
+import { isLoginFailure, type RequestContext, type Scope } from "./request-context.js";
 import { keepTokenAlive } from "./token-refresh.js";
 
 type HandlerTable = {
@@ -55,50 +48,110 @@ export interface HandlerOptions {
   readonly sharedInfo: () => Pick<ConsoleInfo, "clusters" | "linkBase">;
 }
 
+/** Maximum ages of the permissions: normally, and while something fails. On etcd, every request for them appends to the Raft log. */
+const permissionsAgeMs = { normal: 10_000, inDoubt: 2_000 };
+
 /** Creates the request handlers for one cluster. Rejects if the cluster does not respond. */
 export async function createHandlers(config: HandlerOptions): Promise<Handlers> {
-  const { cluster, separator, downloads } = config;
-  const { client } = cluster;
-  const canWrite = config.whyReadOnly === "";
-  const quorum = new Quorum(cluster);
-  const writable = canWrite ? cachedWritableRanges(cluster, quorum) : () => Promise.resolve([]);
-  const readable = await readableBy(cluster);
-  const scope: Scope = { cluster, separator, readable, writable, moments: new MomentReader(client, readable) };
-  const feed = new ChangeFeed(client, scope.readable, quorum);
-  const monitor = new ClusterMonitor(cluster, () => void feed[Symbol.asyncDispose]()); // after a restore, the next request restarts the feed
-  // Start the monitor and the change feed immediately, so that the page has the cluster's health when it loads and misses no change.
-  monitor.start();
-  feed.start();
+  const { cluster, downloads } = config;
+  const state = await connect(config);
+  const { quorum, permissions, feed, monitor } = state;
   const table: HandlerTable = {
     ...readHandlers,
-    ...(canWrite ? await loadWriteHandlers() : {}),
-    about: () => getConsoleInfo(scope, config),
-    news: async (_, request) => {
-      if (quorum.isLost || monitor.isQuorumInDoubt) void quorum.probe();
-      return { ...(await feed.since(request)), health: monitor.health, hasQuorum: !quorum.isLost };
-    },
+    ...(config.whyReadOnly === "" ? await loadWriteHandlers() : {}),
+    about: ({ scope }) => ({ ...getConsoleInfo(scope, config), permissions: permissions.version }),
+    news: ({ scope }, request) => getUpdates(state, scope, request),
     changes: (context, request) => listChanges(context, request, (revision) => feed.observedAt(revision)),
-    cluster: (_, { since }) => monitor.since(since),
+    cluster: (_, { since }) => {
+      const { loginProblem: note } = permissions;
+      return note === undefined ? monitor.since(since) : { members: [], moments: [], note };
+    },
     doctor: () => monitor.runAllChecks(),
-    snapshot: (context) => downloads.snapshot(context),
+    snapshot: (context, request) => downloads.snapshot(context, request, monitor.endpoints),
     download: (context, request) => downloads.value(context, request),
     export: (context, request) => downloads.export(context, request),
   };
-  const tokenRefresh = keepTokenAlive(cluster);
+  const tokenRefresh = keepTokenAlive({ cluster, grants: () => permissions.grants });
   return {
     handle: async (method, request, signal) => {
       const handler = Object.hasOwn(table, method) ? table[method as ApiMethod] : undefined;
       if (handler === undefined) return undefined;
-      const context = { scope, client, options: { ...cluster.deadline(), signal } };
+      const context = { scope: state.scope(), client: cluster.client, options: { ...cluster.deadline(), signal } };
       const run = async (callContext: RequestContext): Promise<object> => await handler(callContext, request as never);
-      if (serializableReads.has(method as ApiMethod)) return await quorum.readOrStale(context, run);
-      return await (quorumReads.has(method as ApiMethod) ? quorum.readOrExplain(() => run(context)) : run(context));
+      try {
+        if (serializableReads.has(method as ApiMethod)) return await quorum.readOrStale(context, run);
+        return await (quorumReads.has(method as ApiMethod) ? quorum.readOrExplain(context, run) : run(context));
+      } catch (error) {
+        // The page's next update then has the new permissions.
+        if (isEtcdError(error, "PermissionDenied") || isLoginFailure(error)) await permissions.refresh(0);
+        throw error;
+      }
     },
     [Symbol.asyncDispose]: async () => {
-      tokenRefresh[Symbol.dispose]();
-      monitor[Symbol.dispose]();
+      for (const part of [tokenRefresh, monitor, quorum]) part[Symbol.dispose]();
       await feed[Symbol.asyncDispose]();
     },
+  };
+}
+
+/** What the console tracks about one cluster. */
+interface ClusterState {
+  readonly quorum: Quorum;
+  readonly permissions: Permissions;
+  readonly feed: ChangeFeed;
+  readonly monitor: ClusterMonitor;
+  readonly scope: () => Scope;
+}
+
+async function connect({ cluster, separator, whyReadOnly }: HandlerOptions): Promise<ClusterState> {
+  const probe = { cluster, grants: () => permissions.grants };
+  // If the roles can never be read, the page enables all writes, and relies on the server to reject forbidden ones.
+  const permissions = new Permissions(cluster, fullAccess);
+  // After a restore, the next request restarts the feed.
+  const monitor = new ClusterMonitor(cluster, () => void feed[Symbol.asyncDispose](), probe.grants);
+  const quorum: Quorum = new Quorum(probe, () => monitor.endpoints);
+  if (cluster.endpoints.length > 1) await quorum.probe();
+  permissions.grants = { ...fullAccess, readable: await readableBy(cluster) };
+  if (!quorum.isLost) await permissions.refresh(0);
+  const feed: ChangeFeed = new ChangeFeed(cluster.client, permissions.grants.readable, quorum);
+  // Start both immediately, so that the page has the cluster's health when it loads and misses no change.
+  monitor.start();
+  feed.start();
+  const scope = (): Scope => {
+    const { readable, writable, isRoot } = permissions.grants;
+    return {
+      cluster,
+      separator,
+      readable,
+      isRoot,
+      writable: whyReadOnly === "" ? writable : [],
+      moments: feed.follow(readable),
+    };
+  };
+  return { quorum, permissions, feed, monitor, scope };
+}
+
+async function getUpdates(
+  { quorum, permissions, feed, monitor }: ClusterState,
+  { cluster }: Scope,
+  request: ApiRequest<"news">,
+): Promise<Updates> {
+  if (quorum.isDegraded || monitor.isQuorumInDoubt) void quorum.probe();
+  const changes = await feed.since(request);
+  const { health } = monitor;
+  // A rejected login looks like an outage, so check it before reporting one.
+  const isInDoubt = changes.problem !== undefined || health?.troubles[0]?.level === "critical";
+  const refreshing = quorum.isLost
+    ? undefined
+    : permissions.refresh(permissionsAgeMs[isInDoubt ? "inDoubt" : "normal"]);
+  if (isInDoubt) await refreshing;
+  const { loginProblem, version } = permissions;
+  const updates = { ...changes, health, hasQuorum: !quorum.isLost, permissions: version };
+  if (loginProblem === undefined) return updates;
+  return {
+    ...updates,
+    problem: undefined,
+    health: { ...unknownFigures, troubles: [loginAlert(loginProblem, cluster)] },
   };
 }
 
@@ -150,42 +203,19 @@ const quorumReads = new Set<ApiMethod>([
 ]);
 
 async function loadWriteHandlers(): Promise<HandlerTable> {
-  const { put, count, remove, revert, undo } = await import("./handlers/writes.js");
+  const { put, count, remove } = await import("./handlers/writes.js");
+  const { revert, undo } = await import("./handlers/revert.js");
   const { relocate } = await import("./handlers/copy-and-move.js");
   const { importFiles } = await import("./handlers/import.js");
   return { put, count, delete: remove, revert, undo, relocate, import: importFiles, revoke: revokeLease };
 }
 
-/** Cache TTL for the user's write permissions. On some servers, every request for permissions appends an entry to the Raft log. */
-const permissionsAgeMsMax = 30_000;
-const permissionsWaitMsMax = 2_000;
-
-/**
- * Returns a cached getter for the key ranges that the user may write. Reading permissions needs a quorum, so the cached ranges stay in
- * effect during an outage. If the permissions could never be read, the page enables all writes and relies on the server to reject forbidden
- * ones.
- */
-function cachedWritableRanges(cluster: ConnectedCluster, quorum: Quorum): Scope["writable"] {
-  let cached: { readonly untilMs: number; readonly intervals: Promise<readonly Interval[]> } | undefined;
-  return () => {
-    if (cached === undefined || (performance.now() > cached.untilMs && !quorum.isLost)) {
-      const before = cached?.intervals ?? everything;
-      const intervals = writableBy(cluster, { timeoutMs: permissionsWaitMsMax }).catch((error: unknown) => {
-        if (!isEtcdError(error)) throw error;
-        return before;
-      });
-      cached = { untilMs: performance.now() + permissionsAgeMsMax, intervals };
-    }
-    return cached.intervals;
-  };
-}
-
-async function getConsoleInfo(
+function getConsoleInfo(
   { cluster, separator, readable, writable }: Scope,
   config: HandlerOptions,
-): Promise<ConsoleInfo> {
+): Omit<ConsoleInfo, "permissions"> {
   const isAll = isEverything(readable);
-  const canWrite = (await writable()).length > 0;
+  const canWrite = writable.length > 0;
   return {
     place: clusterLabel(cluster),
     context: cluster.name,

@@ -4,8 +4,9 @@ import { constants, gunzipSync } from "node:zlib";
 import { decodeObject, formatObject, summarizeObjects } from "../../admin/kubernetes/objects.js";
 import { changeSummary } from "../../admin/values/change-summary.js";
 import { describeBinary, gunzip, isGzip, isText, shownValue } from "../../admin/values/decode-for-display.js";
+import { diffLines } from "../../admin/values/line-diff.js";
 import { hasSecret } from "../../admin/values/secrets.js";
-import { detectSyntax, syntaxProblem } from "../../admin/values/syntax.js";
+import { detectSyntax, jsonProblem } from "../../admin/values/syntax.js";
 import { humanSize } from "../../base/text/format-numbers.js";
 import type { ChangeSummary, DisplayValue, ValuePreview } from "../messages.js";
 
@@ -41,7 +42,7 @@ export function secretFlag(key: string, ...values: readonly Uint8Array[]): Pick<
 async function formatContent(value: Uint8Array): Promise<DisplayValue> {
   if (isText(value)) {
     const raw = Buffer.from(value).toString();
-    const syntax = value.length <= yamlBytesMax ? await detectSyntax(raw) : await detectLargeJson(raw);
+    const syntax = value.length <= yamlBytesMax ? await detectSyntax(raw) : detectLargeJson(raw);
     const text = syntax === "JSON" ? displayText(value) : raw;
     return { syntax: syntax ?? "text", about: `${syntax ?? "text"}, ${formatSize(value)}`, text, raw };
   }
@@ -49,9 +50,8 @@ async function formatContent(value: Uint8Array): Promise<DisplayValue> {
   return { syntax, about: describeBinary(value), text: displayText(value), raw: undefined };
 }
 
-async function detectLargeJson(text: string): Promise<"JSON" | undefined> {
-  const isJson = /^\s*[[{]/.test(text) && (await syntaxProblem("JSON", text)) === undefined;
-  return isJson ? "JSON" : undefined;
+function detectLargeJson(text: string): "JSON" | undefined {
+  return /^\s*[[{]/.test(text) && jsonProblem(text) === undefined ? "JSON" : undefined;
 }
 
 function displayText(value: Uint8Array): string {
@@ -135,4 +135,20 @@ export function summarizeChange(
     (bytes > objectBytesMax ? undefined : summarizeObjects(old, next)) ??
     (bytes > summarizedBytesMax ? undefined : changeSummary(displayText(old), displayText(next)));
   return summary === undefined ? { summary } : { summary, ...secretFlag(key, old, next) };
+}
+
+const plannedLinesMax = 40;
+
+/** Returns the changed lines of a value as stored, with their diff markers. The result is empty only if the values are equal. */
+export function changedLines(before: Uint8Array, after: Uint8Array): readonly string[] {
+  if (Buffer.compare(before, after) === 0) return [];
+  if (!isText(before) || !isText(after))
+    return [`-${formatSize(before)}`, `+${formatSize(after)}, binary content differs`].slice(
+      before.length === 0 ? 1 : 0,
+    );
+  const lines = diffLines(Buffer.from(before).toString(), Buffer.from(after).toString()).filter((line) =>
+    /^[-+]/.test(line),
+  );
+  const left = lines.length - plannedLinesMax;
+  return left > 0 ? [...lines.slice(0, plannedLinesMax), ` and ${left} more lines`] : lines;
 }

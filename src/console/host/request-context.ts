@@ -3,6 +3,7 @@ import { Code } from "../../../proto/status.js";
 import type { MomentReader } from "../../admin/changes/moment-reader.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
+import type { Grants } from "../../admin/keys/readable-keys.js";
 import { OperationError } from "../../admin/operation-error.js";
 import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
 import type { KeyPart } from "../../base/keys/key-parts.js";
@@ -18,15 +19,12 @@ import {
 } from "../../base/keys/keys.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type ReadOptions } from "../../client/index.js";
 
-export interface Scope {
+/** `writable` is empty if the console is read-only. */
+export interface Scope extends Grants {
   readonly cluster: ConnectedCluster;
   readonly separator: string;
-  /** The key ranges that the user may read, in key order. */
-  readonly readable: readonly Interval[];
   /** Looks up the time and author of changes to readable keys. */
   readonly moments: MomentReader;
-  /** Returns the key ranges that the user may write through this console. */
-  readonly writable: () => Promise<readonly Interval[]>;
 }
 
 /** The context of one request from the page. The signal in `options` aborts when the request ends. */
@@ -40,6 +38,13 @@ export interface RequestContext {
 export function readableBelow({ readable }: Scope, prefix: KeyText, from: KeyText = prefix): readonly Interval[] {
   const wanted = intersectIntervals(prefixInterval(prefix), { start: from, end: undefined });
   return readable.map((interval) => intersectIntervals(interval, wanted)).filter((interval) => !isEmpty(interval));
+}
+
+/** Returns the store's revision, or 0 if the user may read no key. */
+export async function readRevision({ scope, client, options }: RequestContext): Promise<number> {
+  const [first] = scope.readable;
+  if (first === undefined) return 0;
+  return Number((await client.list(keyBytes(first.start || "\0"), { ...options, keysOnly: true })).header.revision);
 }
 
 /**
@@ -57,11 +62,28 @@ export function describeError(error: unknown): string {
   if (isEtcdError(error, "CredentialsFailed")) {
     return isOutage(error) ? loginOutageText : `cannot log in: ${describeError(error.cause)}`;
   }
+  if (isEtcdError(error, "UserEmpty")) return "cannot log in: authentication is enabled, but the console has no user";
   const text = errorText(error).replace(/^rpc error: code = \w+ desc = /, "");
-  return text === deadlineText ? "the request to the cluster timed out" : text;
+  if (text === deadlineText) return "the request to the cluster timed out";
+  return text.replace(
+    /(?:etcdserver: )?mvcc: ([a-z ]*[a-z])/g,
+    (_, message: string) => storeErrors[message] ?? message,
+  );
 }
 
+const storeErrors: Readonly<Record<string, string>> = {
+  "required revision has been compacted": "that revision is no longer available, because the history was compacted",
+  "required revision is a future revision": "the cluster has no such revision; it may have been restored from a backup",
+  "database space exceeded": "the database is full, so the cluster accepts only reads and deletes",
+};
+
 const loginOutageText = "cannot log in: the cluster is unreachable or has no quorum";
+
+/** Whether the cluster rejects the console's credentials, or needs some. */
+export function isLoginFailure(error: unknown): boolean {
+  const codes = ["CredentialsFailed", "UserEmpty", "UserNotFound", "InvalidAuthToken"];
+  return isEtcdError(error) && codes.includes(error.code) && !isOutage(error);
+}
 
 /** Whether the cluster was unavailable, so that the same request may succeed later. False if the cluster rejected the request. */
 export function isOutage(error: unknown): boolean {

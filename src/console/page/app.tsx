@@ -1,12 +1,12 @@
 /** The root component: loads the cluster information, and renders the header and the view for the current route. */
 import type { JSX } from "preact";
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { ConsoleInfo } from "../messages.js";
 import { context } from "./api-client.js";
 import { Notices } from "./controls/notices.js";
 import { nameText } from "./format.js";
 import { Header, viewNames } from "./header.js";
-import { AboutContext, type Past, PastContext, useRequest, useRoute } from "./hooks.js";
+import { AboutContext, liveUpdates, type Past, PastContext, useChannel, useRequest, useRoute } from "./hooks.js";
 import { keyRoute, pageUrl, type Route } from "./route.js";
 import { AccessView } from "./views/access.js";
 import { ChangesView } from "./views/changes.js";
@@ -15,9 +15,17 @@ import { ClusterView } from "./views/cluster.js";
 import { KeysView } from "./views/keys.js";
 import { LeasesView, LeaseView } from "./views/leases.js";
 
+/** The past view survives a reload of its tab. */
+const pastKey = `litectl-past:${location.pathname}?${context}`;
+
 export function App(): JSX.Element {
-  const { response: about, problem } = useRequest("about", {});
-  const [past, setPast] = useState<Omit<Past, "canRevert">>();
+  const [permissions, setPermissions] = useState<number>();
+  useChannel(liveUpdates, (updates) => setPermissions(updates.permissions));
+  const { response: about, problem } = useRequest("about", {}, permissions);
+  const [past, setPast] = useState(
+    () => (JSON.parse(sessionStorage.getItem(pastKey) ?? "null") ?? undefined) as Omit<Past, "canRevert"> | undefined,
+  );
+  useLayoutEffect(() => sessionStorage.setItem(pastKey, JSON.stringify(past ?? null)), [past]);
   const historicalView = useMemo(() => {
     return { past: past && { ...past, canRevert: about?.canWrite === true }, setPastView: setPast };
   }, [past, about]);
@@ -67,8 +75,9 @@ function Frame({ about, past }: FrameProps): JSX.Element {
   return (
     <>
       <Header about={about} route={route} keys={keys.current} />
-      <KeysView key={past} route={keys.current} isHidden={route.view !== "keys"} />
-      <OtherView route={route} />
+      {/* The views start again when the permissions change. */}
+      <KeysView key={`${past} ${about.permissions}`} route={keys.current} isHidden={route.view !== "keys"} />
+      <OtherView key={about.permissions} route={route} />
       <Notices />
     </>
   );

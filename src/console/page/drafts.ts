@@ -14,16 +14,18 @@ export interface Draft {
   readonly text: string;
   /** Merge conflict markers that must be removed before saving. */
   readonly marks: readonly string[];
+  /** The TTL in seconds, as typed. Empty to keep the lease. */
+  readonly ttl: string;
 }
 
 /** Creates a draft from the current value, or from an older value that is being restored. */
 export function createDraft(base: KeyView | undefined, value: DisplayValue | undefined = base?.value): Draft {
   const form = editedForm(value?.raw ?? "");
-  return { base, form, text: form.text, marks: [] };
+  return { base, form, text: form.text, marks: [], ttl: "" };
 }
 
-export function isModified({ form, text }: Draft): boolean {
-  return text !== form.text;
+export function isModified({ form, text, ttl }: Draft): boolean {
+  return text !== form.text || ttl !== "";
 }
 
 /** Fires when a draft is created or removed. */

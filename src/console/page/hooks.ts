@@ -13,6 +13,7 @@ export const AboutContext = createContext<ConsoleInfo>({
   isCopy: false,
   separator: "/",
   limits: undefined,
+  permissions: 0,
   context: undefined,
   clusters: [],
   whyReadOnly: "",

@@ -36,16 +36,18 @@ export class Level {
   isRead = false;
   /** Progress of measuring the sizes. Once this is "done", a branch that is missing from `bytes` has size 0. */
   measuring: "not" | "begun" | "done" = "not";
+  /** The revision at which the sizes were measured. */
+  measuredAt = Infinity;
   /** Total size of keys and values per branch, keyed by kind and name. */
   readonly bytes: Map<string, number>;
   private readonly prefix: string;
   /** A second run, which starts at the selected name. It lets the tree show the selection before `head` has loaded that far. */
   private selectionRun: BranchRun | undefined;
 
-  constructor(prefix: string, revision: number | undefined, bytes = new Map<string, number>()) {
+  constructor(prefix: string, revision: number | undefined, bytes?: ReadonlyMap<string, number>) {
     this.prefix = prefix;
     this.head = { from: prefix, branches: [], next: prefix, revision };
-    this.bytes = bytes;
+    this.bytes = new Map(bytes);
   }
 
   get keys(): number {
@@ -103,6 +105,12 @@ export class Level {
     const found = run.branches[at]?.name === name ? run.branches[at] : undefined;
     const keys = (found?.keys ?? 0) + (event.kind === "created" ? 1 : -1);
     run.branches.splice(at, found === undefined ? 0 : 1, ...(keys > 0 ? [{ kind, name, keys }] : []));
+  }
+
+  /** Applies an event to a branch's size. */
+  resize({ kind, name }: KeyPart, { bytes, growth, revision }: KeyEvent): void {
+    if (kind === "key") this.bytes.set(kind + name, bytes);
+    else if (revision > this.measuredAt) this.bytes.set(kind + name, (this.bytes.get(kind + name) ?? 0) + growth);
   }
 
   /** Removes from `selectionRun` the branches that `head` has reached. */

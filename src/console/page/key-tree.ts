@@ -3,7 +3,7 @@
  * Levels are loaded on demand and kept up to date by change events.
  */
 import { type KeyPart, keyPartAt } from "../../base/keys/key-parts.js";
-import type { KeyEvent } from "../messages.js";
+import type { KeyEvent, Sizes } from "../messages.js";
 import { callApi, errorMessage, isTransient } from "./api-client.js";
 import { pathTo } from "./controls/names.js";
 import { type Entry, Level } from "./key-tree-level.js";
@@ -20,12 +20,6 @@ export interface Row {
   /** Number of siblings, including this row. */
   readonly siblingCount: number;
   readonly isOpen: boolean;
-}
-
-/** One segment of the path to a key. `level` is the level that contains the segment, or undefined if that level is not loaded. */
-interface Step {
-  readonly level: Level | undefined;
-  readonly part: KeyPart;
 }
 
 /** Maximum number of branches that are loaded automatically for one level. */
@@ -135,9 +129,11 @@ export class KeyTree {
     this.recent.splice(0, this.recent.length - recentMax);
     for (const event of events) {
       const path = pathTo({ kind: "key", name: event.key }, this.separator);
-      const steps = path.map((part, at) => ({ level: this.levels.get(path[at - 1]?.name ?? ""), part }));
-      for (const { level, part } of steps) if (level?.isRead === true) level.count(part, event);
-      updateSizes(steps, event);
+      for (const [at, part] of path.entries()) {
+        const level = this.levels.get(path[at - 1]?.name ?? "");
+        if (level?.isRead === true) level.count(part, event);
+        level?.resize(part, event);
+      }
     }
     if (events.some(({ kind }) => kind !== "changed")) this.changed("rows");
     if (events.length > 0) this.changed("sizes");
@@ -252,39 +248,29 @@ export class KeyTree {
     if (level.measuring !== "not" || (level.keys > measuredKeysMax && !isRequested)) return;
     level.measuring = "begun";
     const sums = new Map<string, number>();
-    let from: string | undefined;
+    let [from, revision]: [string | undefined, number | undefined] = [undefined, this.past];
     do {
       await Promise.allSettled(this.filling);
-      const { parts, next } = await callApi("sizes", { prefix, from, revision: this.past }, this.signal).catch(
-        (error: unknown) => {
-          level.measuring = "not";
-          throw error;
-        },
-      );
-      for (const { kind, name, bytes } of parts) {
+      const page: Sizes = await callApi("sizes", { prefix, from, revision }, this.signal).catch((error: unknown) => {
+        level.measuring = "not";
+        throw error;
+      });
+      for (const { kind, name, bytes } of page.parts) {
         const sum = (sums.get(kind + name) ?? 0) + bytes;
         sums.set(kind + name, sum);
         level.bytes.set(kind + name, sum);
       }
-      from = next;
-      if (from === undefined) level.measuring = "done";
-      this.changed("sizes");
+      [from, revision] = [page.next, page.revision];
+      if (from !== undefined) this.changed("sizes");
     } while (from !== undefined);
-  }
-}
-
-/**
- * Applies an event to the sizes. Sets the size of the key. If the key's previous size is known, also adds the difference to the key's
- * ancestors.
- */
-function updateSizes(steps: readonly Step[], { kind, bytes }: KeyEvent): void {
-  const own = steps.at(-1);
-  const before = own?.level?.bytes.get(`key${own.part.name}`) ?? (kind === "created" ? 0 : undefined);
-  for (const { level, part } of steps) {
-    const id = part.kind + part.name;
-    if (part.kind === "key") level?.bytes.set(id, bytes);
-    else if (level?.measuring === "done" && before !== undefined) {
-      level.bytes.set(id, (level.bytes.get(id) ?? 0) + bytes - before);
+    // Drop what an earlier measurement or an event has left, and then add the changes after the measured revision.
+    level.bytes.clear();
+    for (const [id, sum] of sums) level.bytes.set(id, sum);
+    [level.measuring, level.measuredAt] = ["done", revision];
+    for (const event of this.recent) {
+      if (event.key.startsWith(prefix) && event.revision > revision)
+        level.resize(keyPartAt(event.key, prefix.length, this.separator), event);
     }
+    this.changed("sizes");
   }
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import type { ClusterCalls } from "../../../src/admin/connected-cluster.js";
 import { BatchWriter, type Entry, type Existing } from "../../../src/admin/transfer/batch-writer.js";
+import { Preview } from "../../../src/admin/transfer/preview.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl } from "../../cli/captured.js";
@@ -22,7 +23,7 @@ afterAll(() => server[Symbol.asyncDispose]());
 beforeEach(() => client.delete({ all: true }));
 
 /** Returns a writer that calls `before` once, just before its first transaction. */
-function writer(existing: Existing, before?: () => Promise<unknown>): BatchWriter {
+function writer(existing: Existing, before?: () => Promise<unknown>, rules = {}): BatchWriter {
   let meanwhile = before;
   const txn: EtcdClient["raw"]["kv"]["txn"] = async (request, options) => {
     const first = meanwhile;
@@ -31,10 +32,10 @@ function writer(existing: Existing, before?: () => Promise<unknown>): BatchWrite
     return client.raw.kv.txn(request, options);
   };
   const raw = { ...client.raw, kv: { ...client.raw.kv, txn } };
-  return new BatchWriter(
-    { client: { raw }, longDeadline: () => ({ timeoutMs: 10_000 }) } as unknown as ClusterCalls,
+  return new BatchWriter({ client: { raw }, longDeadline: () => ({ timeoutMs: 10_000 }) } as unknown as ClusterCalls, {
     existing,
-  );
+    ...rules,
+  });
 }
 
 const entry = (key: string, value = "new"): Entry => ({ key: Buffer.from(key), value: Buffer.from(value), lease: 0n });
@@ -51,6 +52,28 @@ function importValues(values: readonly string[], ...flags: string[]) {
 }
 
 describe("a batch", () => {
+  it.each([
+    ["created", () => client.put("b", "theirs"), ["a=old", "b=theirs"]],
+    ["modified", () => client.put("a", "theirs"), ["a=theirs"]],
+    ["deleted", () => client.delete("a"), []],
+  ])("is not written if a key was %s after its preview", async (_, interfere, expected) => {
+    await client.put("a", "old");
+    const [rules, entries] = [{ preview: new Preview() }, [entry("a"), entry("b")]];
+    await writer("overwrite", undefined, rules).preview(entries);
+    await expect(writer("overwrite", interfere, rules).write(entries)).rejects.toThrow("changed after the preview");
+    expect(await storedPairs()).toEqual(expected);
+  });
+
+  it("of a configuration keeps the lease of an overwritten key", async () => {
+    await using lease = await client.leases.grant(600);
+    await client.put("a", "old", { lease });
+    const dir = mkdtempSync(join(tmpdir(), "litecd-import-"));
+    onTestFinished(() => rmSync(dir, { recursive: true }));
+    writeFileSync(join(dir, "c.yaml"), "a: new");
+    await litectl(["import", join(dir, "c.yaml"), "--existing=overwrite", `--endpoints=${server.endpoint}`]);
+    expect(await client.get("a")).toMatchObject({ value: "new", lease: lease.id });
+  });
+
   it("is split until the server accepts each transaction", async () => {
     const names = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
     expect((await importValues(names.map((name) => name.repeat(4_000)))).stdout).toContain("Imported 9 keys");

@@ -20,3 +20,11 @@ it.each([
 ])("%j is invalid YAML", async (text, problem) => {
   expect(await syntaxProblem("YAML", text)).toContain(problem);
 });
+
+it.each([
+  ['{"a":1,\n"\\u0061":2}', 'duplicate field "\\u0061" at line 2'],
+  ['{"a":{"b":1},"b":[{"a":"}"},{"a":"\\"a\\":"}],"c":"a"}', undefined],
+  ['{"a":{"b":"{"},"a":2}', 'duplicate field "a" at line 1'],
+])("checks the JSON %s for duplicate fields, but still detects it as JSON", async (text, problem) => {
+  expect([await syntaxProblem("JSON", text), await detectSyntax(text)]).toEqual([problem, "JSON"]);
+});

@@ -27,6 +27,16 @@ it("uses the transport that this test run selects", async () => {
   expect(stub.headers.at(-1)?.["user-agent"]).toMatch(usesGrpcJs ? /^grpc-node-js\// : /^litecd\//);
 });
 
+it.each([
+  [undefined, `(${process.argv[1]?.split("/").at(-1)})`],
+  ["billing é\n", "(billing ??)"],
+])("sends the name %j in its user agent", async (name, expected) => {
+  await using stub = await startGrpcStub();
+  await using client = createClient({ endpoints: stub.endpoint, name });
+  await client.get("x");
+  expect(stub.headers.at(-1)?.["user-agent"]).toContain(expected);
+});
+
 /** These timeouts exceed the test timeout, so a call that waits for the unresponsive endpoint fails the test. */
 const longTimeouts = { timeoutMs: 120_000, connectTimeoutMs: 120_000 };
 

@@ -1,13 +1,14 @@
 /** `snapshot save`: saves the data of one member to a file. */
 
 import * as Args from "@oclif/core/args";
+import { staleSource } from "../../../admin/members/snapshot-source.js";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
-import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../snapshot/save-snapshot.js";
+import { saveSnapshot, selectCurrentSource, snapshotFailure } from "../../snapshot/save-snapshot.js";
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 
@@ -15,7 +16,7 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
   static override summary = "Stores an etcd node backend snapshot to a given file";
   static override isDestructive = false;
   static override description =
-    "Saves the data of one member. With a context, uses the first member that responds, unless you pass --member.\n" +
+    "Saves the data of one member. With a context, uses a member that is in the quorum, unless you pass --member.\n" +
     "The file appears only when complete, and only its owner can read it. Output to a pipe or device is streamed. Use - for\n" +
     "stdout; messages then go to stderr.";
   static override examples = [
@@ -33,7 +34,7 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
       throw snapshotFailure(`snapshot must be requested to one selected node, not multiple ${list}`);
     }
     const limit = session.isDeadlineGiven ? session.deadline() : noDeadline;
-    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await selectSource(session)).endpoint;
+    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await selectCurrentSource(session)).endpoint;
     const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const toStdout = isStandardOutput(path);
     if (toStdout && process.stdout.isTTY)

@@ -9,7 +9,7 @@ import { humanSize } from "../../../base/text/format-numbers.js";
 import type { SnapshotSummary } from "../../output/results.js";
 import type { Session } from "../../session/session.js";
 import { withOfflineTools } from "../offline-tools.js";
-import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "../save-snapshot.js";
+import { saveSnapshot, selectCurrentSource, snapshotFailure } from "../save-snapshot.js";
 
 /** Returns an error's message or, for a timeout, its underlying cause. */
 export function failureReason(error: unknown): string {
@@ -33,8 +33,7 @@ const reservedBytes = 64 * 1024 * 1024;
 /** Saves and verifies a snapshot. The file gets its final name only if it is valid. Throws Failure. */
 export async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<TakenSnapshot> {
   const startedMs = performance.now();
-  const { endpoint, status } = await selectSource(session, signal);
-  await assertCurrent(session, { endpoint, status }, signal);
+  const { endpoint, status } = await selectCurrentSource(session, signal);
   await assertDiskSpace(path, status);
   const idle = new AbortController();
   const idleOrStopped = AbortSignal.any([signal, idle.signal]);
@@ -63,27 +62,6 @@ export async function takeSnapshot(session: Session, path: string, signal: Abort
   if (facts === undefined) throw snapshotFailure("the snapshot was not verified");
   const clusterId = status.header?.clusterId ?? 0n;
   return { ...facts, endpoint, clusterId, timeMs, tookMs: performance.now() - startedMs };
-}
-
-/**
- * Throws Failure if the member's data may be stale. Stale snapshots would look recent, so retention would remove good snapshots in their
- * favour and `snapshot verify --max-age` would still pass.
- */
-async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
-  const remedy = "use 'litectl snapshot save' to take a snapshot anyway";
-  if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
-  // Skip the check on a learner, because a learner serves no linearizable reads.
-  if (status.isLearner) return;
-  const call = session.at(endpoint, { ...session.deadline(), signal });
-  try {
-    // etcd 3.4 ignores `linearizable` in MemberList.
-    if (status.version.startsWith("3.4.")) await session.raw.kv.range({ key: Uint8Array.of(0), countOnly: true }, call);
-    else await session.raw.cluster.memberList({ linearizable: true }, call);
-  } catch (error) {
-    signal.throwIfAborted();
-    const problem = `a linearizable read at ${endpoint} failed (${failureReason(error)}), so its data may lack the latest writes`;
-    throw snapshotFailure(`${problem}; ${remedy}`);
-  }
 }
 
 /** Throws Failure if the disk may lack space for the snapshot, which is never larger than the database. */

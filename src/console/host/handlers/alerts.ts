@@ -1,6 +1,7 @@
 /** Selects the findings of the `doctor` checks that the console shows as alerts, and adds alerts for outages of its own. No I/O. */
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { describeAlarms } from "../../../admin/health/alarm-checks.js";
+import { isResponding } from "../../../admin/health/check-support.js";
 import { diagnose } from "../../../admin/health/diagnosis.js";
 import { getQuorum } from "../../../admin/health/quorum-checks.js";
 import { type Facts, type Finding, unknown } from "../../../admin/health/types.js";
@@ -26,6 +27,17 @@ export function unreachableAlert(target: ClusterTarget): Alert {
     remedy:
       "Start a majority of the members, or check the network. Showing the last known state; reconnecting automatically.",
     commands: commandsFor(target, "endpoint health"),
+  };
+}
+
+export function loginAlert(problem: string, target: ClusterTarget): Alert {
+  const remedy =
+    "The cluster is running. Restart litectl console with a valid user and password, or a valid certificate.";
+  return {
+    level: "critical",
+    what: `The login failed: ${problem.replace("cannot log in: ", "")}`,
+    remedy,
+    commands: commandsFor(target, "auth status"),
   };
 }
 
@@ -109,7 +121,7 @@ export function buildAlerts(facts: Facts, target: ClusterTarget): readonly Alert
   const findings = diagnose(facts).findings.filter(({ name }) =>
     state === "lost" ? name === "no-quorum" : !unsuited.test(name),
   );
-  if (facts.members.every(({ status }) => status.kind === "unknown")) return [unreachableAlert(target)];
+  if (!facts.members.some(isResponding)) return [unreachableAlert(target)];
   // The page shows "critical" as "Unavailable", whereas a critical finding may only threaten an outage.
   const isOutage = (name: string): boolean =>
     /^(?:alarm|disk-stalled)$/.test(name) || (state !== "working" && /^(?:no-quorum|no-leader|apply-slow)$/.test(name));

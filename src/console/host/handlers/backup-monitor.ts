@@ -1,4 +1,5 @@
 /** Gives the console the verdict of `backup status`. If the user may not request the status, the verdict comes from the metrics. */
+
 import type { BackupState } from "../../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import {
@@ -9,6 +10,7 @@ import {
   formatSpan,
 } from "../../../admin/health/backup-status.js";
 import type { MemberLoad } from "../../../admin/members/load-sampler.js";
+import type { Probe } from "../../../admin/members/member-reachability.js";
 import { isEtcdError } from "../../../client/index.js";
 import type { BackupView } from "../../cluster-messages.js";
 import { describeError } from "../request-context.js";
@@ -17,8 +19,10 @@ const off = withNote("not configured", "Start litecd with --backup-url. For etcd
 
 export class BackupMonitor {
   private readonly cluster: ConnectedCluster;
+  private readonly grants: Probe["grants"];
 
-  constructor(cluster: ConnectedCluster) {
+  constructor(cluster: ConnectedCluster, grants?: Probe["grants"]) {
+    this.grants = grants;
     this.cluster = cluster;
   }
 
@@ -28,14 +32,15 @@ export class BackupMonitor {
     const leader = members.find(({ role }) => role === "leader");
     const isOff = responding.length > 0 && responding.every(({ backup }) => backup === "off");
     if (isOff && responding.length === members.length) return off;
+    const verdicts = [leader, ...members].map((member) => member?.backup);
+    const state = verdicts.find((verdict) => verdict === "healthy" || verdict === "unhealthy") ?? "unknown";
+    const denied = isOff ? off : withNote(state, "The details need the root role.");
+    // Without metrics, only the request shows whether the server has a backup at all.
+    if (this.grants?.().isRoot === false && state !== "unknown") return denied;
     try {
       return toView(await fetchBackupState(this.cluster.client.raw, false, { timeoutMs }));
     } catch (error) {
-      if (isOff) return off;
-      const verdicts = [leader, ...members].map((member) => member?.backup);
-      const state = verdicts.find((verdict) => verdict === "healthy" || verdict === "unhealthy") ?? "unknown";
-      const isDenied = isEtcdError(error, "PermissionDenied");
-      return withNote(state, isDenied ? "The details need the root role." : describeError(error));
+      return isOff || isEtcdError(error, "PermissionDenied") ? denied : withNote(state, describeError(error));
     }
   }
 }

@@ -4,7 +4,7 @@
  * continue from.
  */
 
-import { compileGlob, type Glob } from "../../../admin/keys/glob.js";
+import { compileGlob } from "../../../admin/keys/glob.js";
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { matchIn, Search } from "../../../admin/keys/search.js";
 import { Tree } from "../../../admin/keys/tree.js";
@@ -16,7 +16,7 @@ import { leaseId } from "../../../base/text/format-numbers.js";
 import { bytes, type ScanPage } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, Branch, Level, SearchPage, Sizes, Span } from "../../messages.js";
 import { previewValue, secretFlag } from "../format-values.js";
-import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { asByteText, asKeyText, type RequestContext, readableBelow, readRevision } from "../request-context.js";
 import { withOrigins } from "./historical-reads.js";
 
 /** Time and size limits of one response. */
@@ -68,19 +68,17 @@ export async function measureSizes(context: RequestContext, span: ApiRequest<"si
   const [prefix, separator] = [asKeyText(span.prefix), asKeyText(context.scope.separator)];
   const sums = new Map<string, Sizes["parts"][number]>();
   const start = prefix.lastIndexOf(separator) === -1 ? 0 : prefix.lastIndexOf(separator) + separator.length;
-  const next = await scan(
-    context,
-    { prefix, from: startKey(span), withValues: true, revision: span.revision },
-    async ({ kvs }) => {
-      for (const { keyBytes, value } of kvs) {
-        const { kind, name } = keyPartAt(keyText(keyBytes), start, separator);
-        const sum = keyBytes.length + value.length + (sums.get(kind + name)?.bytes ?? 0);
-        sums.set(kind + name, { kind, name: asByteText(name), bytes: sum });
-      }
-      return "more";
-    },
-  );
-  return { parts: [...sums.values()], next };
+  // The page adds the changes after this revision.
+  const revision = span.revision ?? (await readRevision(context));
+  const next = await scan(context, { prefix, from: startKey(span), withValues: true, revision }, async ({ kvs }) => {
+    for (const { keyBytes, value } of kvs) {
+      const { kind, name } = keyPartAt(keyText(keyBytes), start, separator);
+      const sum = keyBytes.length + value.length + (sums.get(kind + name)?.bytes ?? 0);
+      sums.set(kind + name, { kind, name: asByteText(name), bytes: sum });
+    }
+    return "more";
+  });
+  return { parts: [...sums.values()], next, revision };
 }
 
 /** Returns each key's size, last change and lease, and the first bytes of its value. Keys that do not exist are omitted. */
@@ -143,24 +141,19 @@ async function scan(
 /** Maximum time for matching one key. Matching blocks all other requests. */
 const matchMsMax = 1_000;
 
-/** Searches key names or values. Plain text matches as a case-insensitive substring. Throws InputError for an invalid glob pattern. */
+/** Matches key names against a glob pattern. Throws InputError if it is invalid. */
 export async function search(
   context: RequestContext,
-  { text, isInValues, from, revision }: ApiRequest<"search">,
+  { text, from, revision }: ApiRequest<"search">,
 ): Promise<SearchPage> {
-  const expression = new RegExp(escapeRegExp(text), "iu");
-  const anywhere: Glob = { start: "", isKey: false, matches: (key) => isInValues || expression.test(key) };
-  const pattern = !isInValues && /[*?[]/.test(text) ? compileGlob(text, context.scope.separator) : anywhere;
-  const value = isInValues ? expression : undefined;
-  const searcher = new Search(context.client, { prefix: "", pattern, value, matchMsMax });
+  const { separator } = context.scope;
+  // A pattern without a separator, such as *config*, is meant for keys at any depth.
+  const pattern = compileGlob(text.includes(separator) ? text : text.replace(/(?<!\\)\*+/g, "**"), separator);
+  const searcher = new Search(context.client, { prefix: "", pattern, value: undefined, matchMsMax });
   const found: Found[] = [];
-  const span = { prefix: asKeyText(pattern.start), from: startKey({ from }), withValues: isInValues, revision };
+  const span = { prefix: asKeyText(pattern.start), from: startKey({ from }), withValues: false, revision };
   const next = await scan(context, span, async ({ kvs }) => {
-    const values = new Map(isInValues ? kvs.map((kv) => [keyText(kv.keyBytes), kv.value]) : []);
-    for (const { key, match } of await searcher.matchPage(kvs)) {
-      const excerpt = match === undefined ? "" : match.before + match.text + match.after;
-      found.push(toFound(byteText(key), excerpt, values.get(keyText(key))));
-    }
+    for (const { key } of await searcher.matchPage(kvs)) found.push({ key: byteText(key), value: "" });
     return found.length < limits.found ? "more" : "enough";
   });
   return { found, looked: searcher.state.done, next };

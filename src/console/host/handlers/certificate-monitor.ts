@@ -21,11 +21,11 @@ export class CertificateMonitor {
   }
 
   /** Returns the certificates, most urgent first. Does not wait for the cluster, so the holders appear in a later call. */
-  view(members: readonly MemberLoad[]): readonly CertificateView[] {
+  view(members: readonly MemberLoad[], isRoot = true): readonly CertificateView[] {
     const reporters = members.map((one) => ({ name: memberName(one), certificates: one.clientCertificates ?? [] }));
     const issued = reporters.flatMap(({ certificates }) => certificates).filter(({ isConnected }) => !isConnected);
     const now = { atMs: performance.now(), reported: JSON.stringify(issued) };
-    if (issued.length === 0) this.trust = undefined;
+    if (issued.length === 0 || !isRoot) this.trust = undefined;
     else if (now.reported !== this.listed.reported || now.atMs - this.listed.atMs >= listingIntervalMs)
       void this.list(now);
     const inUse = listCertificatesInUse(this.trust, reporters, Date.now());

@@ -2,7 +2,9 @@
  * The console's live feed of key changes. While a page is polling, the feed watches all keys that the user may read and buffers the latest
  * events.
  */
+
 import { setTimeout as delay } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import { MomentReader } from "../../../admin/changes/moment-reader.js";
 import { summarizeEvent } from "../../../admin/keys/key-history.js";
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
@@ -35,12 +37,12 @@ const retryMs = 5_000;
 
 export class ChangeFeed implements AsyncDisposable {
   private readonly client: EtcdClient;
-  private readonly intervals: readonly Interval[];
+  private intervals: readonly Interval[];
   private readonly quorum: Pick<Quorum, "isLost">;
   private readonly buffer: KeyEvent[] = [];
   /** Events whose timestamps were already requested from the server. */
   private readonly timestamped = new WeakSet<KeyEvent>();
-  private readonly moments: MomentReader;
+  private moments: MomentReader;
   /** Sequence number of the last event. */
   private last = 0;
   /** The buffer contains every event after this sequence number. */
@@ -64,8 +66,17 @@ export class ChangeFeed implements AsyncDisposable {
     this.moments = new MomentReader(client, intervals);
   }
 
+  /** Watches other intervals from now on, if the user's permissions have changed. Returns the reader for their timestamps. */
+  follow(intervals: readonly Interval[]): MomentReader {
+    if (isDeepStrictEqual(intervals, this.intervals)) return this.moments;
+    void this[Symbol.asyncDispose]();
+    [this.intervals, this.problem, this.retryAtMs] = [intervals, undefined, 0];
+    this.moments = new MomentReader(this.client, intervals);
+    return this.moments;
+  }
+
   /** Returns the events after sequence number `since`. Waits briefly if there are none. */
-  async since({ since, below }: ApiRequest<"news">): Promise<Omit<Updates, "health" | "hasQuorum">> {
+  async since({ since, below }: ApiRequest<"news">): Promise<Omit<Updates, "health" | "hasQuorum" | "permissions">> {
     this.start();
     const from = since ?? this.last;
     if (since !== undefined && this.last === since) await this.waitForEvents();
@@ -144,7 +155,7 @@ export class ChangeFeed implements AsyncDisposable {
     const { revisions } = this.paused !== undefined && Date.now() < this.paused.untilMs ? this.paused : {};
     if (revisions === undefined) this.markGap();
     const watches = this.intervals.map((interval, at) => {
-      return this.client.as(borrowed).watch(intervalToKeyRange(interval), { from: revisions?.[at] });
+      return this.client.as(borrowed).watch(intervalToKeyRange(interval), { from: revisions?.[at], previous: true });
     });
     this.watches = watches;
     for (const watch of watches) void this.read(watch);
@@ -193,6 +204,9 @@ export class ChangeFeed implements AsyncDisposable {
     const kv = event.type === "put" ? event.kv : undefined;
     const key = byteText(event.type === "put" ? event.kv.keyBytes : event.keyBytes);
     const { kind, revision } = summarizeEvent(event);
+    const size = (pair: typeof kv): number => (pair === undefined ? 0 : pair.keyBytes.length + pair.value.length);
+    // The previous value was compacted, so the page must measure the sizes again.
+    if (kind !== "created" && event.previous === undefined) this.markGap();
     this.buffer.push({
       kind,
       revision: Number(revision),
@@ -201,7 +215,8 @@ export class ChangeFeed implements AsyncDisposable {
       doubt: "time observed by the console",
       isObserved: true,
       key,
-      bytes: kv === undefined ? 0 : kv.keyBytes.length + kv.value.length,
+      bytes: size(kv),
+      growth: size(kv) - size(event.previous),
       lease: kv?.lease === undefined ? undefined : leaseId(kv.lease),
       ...(kv === undefined ? { value: "" } : previewValue(key, kv.value)),
     });

@@ -22,7 +22,10 @@ export async function getClients(
   { order }: ApiRequest<"clients">,
 ): Promise<ClientsResponse> {
   if (!isClientOrder(order)) throw new OperationError("argument", `unknown order ${JSON.stringify(order)}`);
-  const view = await fetchClusterClients({ cluster: scope.cluster, timeoutMs }, { limit: rowsMax.clients, slow: true });
+  const view = await fetchClusterClients(
+    { cluster: scope.cluster, timeoutMs, grants: () => scope },
+    { limit: rowsMax.clients, slow: true },
+  );
   return {
     clients: sortClients(view.clients, order).slice(0, rowsMax.clients).map(toClientView),
     prefixes: view.prefixes

@@ -10,7 +10,7 @@ import { skippedCheckLines, summarize } from "../../../admin/health/diagnosis-su
 import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-from-metrics.js";
 import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
-import { ProxyEndpointError } from "../../../admin/members/member-reachability.js";
+import { type Probe, ProxyEndpointError } from "../../../admin/members/member-reachability.js";
 import { hexId } from "../../../base/text/format-numbers.js";
 import type {
   Alert,
@@ -42,7 +42,13 @@ const samplesMax = 1_800;
 const idleMsMax = 60_000;
 const certificatesShownMax = 20;
 
-const unknownFigures = { members: 0, leader: "", revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
+export const unknownFigures = {
+  members: 0,
+  leader: "",
+  revision: undefined,
+  sizeBytes: undefined,
+  quotaBytes: undefined,
+};
 const proxyNote =
   "The console is connected to a gRPC proxy, which does not list the cluster's members. " +
   "To see the members and their load, set --endpoints to the address of a member.";
@@ -64,13 +70,15 @@ export class ClusterMonitor implements Disposable {
   private lastRequestMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
+  private readonly grants: Probe["grants"];
   private revision = 0n;
   private examining: Promise<Diagnosis> | undefined;
 
   /**
    * `onReplaced` is called when the cluster's revision decreases. A decrease means that the data was replaced, for example by a restore.
    */
-  constructor(cluster: ConnectedCluster, onReplaced: () => void) {
+  constructor(cluster: ConnectedCluster, onReplaced: () => void, grants?: Probe["grants"]) {
+    this.grants = grants;
     this.cluster = cluster;
     this.onReplaced = onReplaced;
   }
@@ -103,6 +111,11 @@ export class ClusterMonitor implements Disposable {
       sizeBytes: toNumber(largest?.sizeBytes),
       quotaBytes: toNumber(largest?.quotaBytes),
     };
+  }
+
+  /** The endpoints at which the members responded in the latest sample. */
+  get endpoints(): readonly string[] {
+    return this.latest?.measurement.facts.members.flatMap(({ endpoint }) => endpoint ?? []) ?? [];
   }
 
   /** True if the latest sample failed, or if a voting member responded but could not serve a linearizable read. */
@@ -171,18 +184,18 @@ export class ClusterMonitor implements Disposable {
    */
   private async run(signal: AbortSignal): Promise<void> {
     let sampler: LoadSampler | undefined;
-    const backups = new BackupMonitor(this.cluster);
+    const backups = new BackupMonitor(this.cluster, this.grants);
     const certificates = new CertificateMonitor(this.cluster);
     while (!signal.aborted) {
       try {
-        sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
+        sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined }, this.grants);
         // Take the first sample after only 100 ms, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
         const measurement = await sampler.measure();
         const hasQuorum = measurement.members.some(({ readMs }) => readMs !== undefined);
         if (hasQuorum) void this.refreshBackup(backups, measurement.members);
         else this.backup = undefined;
-        this.certificates = hasQuorum ? certificates.view(measurement.members) : [];
+        this.certificates = hasQuorum ? certificates.view(measurement.members, this.grants?.().isRoot) : [];
         this.record(measurement);
         this.problem = undefined;
         this.proxyAlerts = undefined;

@@ -1,5 +1,7 @@
 /** Handlers that copy and rename keys. Loaded only if the console was started with --write. */
+
 import { needsPrecheck, type Relocation, RelocationRun } from "../../../admin/transfer/copy-and-move.js";
+import { Preview } from "../../../admin/transfer/preview.js";
 import { byteText, byteTextToBytes } from "../../../base/go/go-formats.js";
 import type { ApiRequest, TransferResult } from "../../messages.js";
 import { describeError, type RequestContext } from "../request-context.js";
@@ -7,11 +9,12 @@ import { describeError, type RequestContext } from "../request-context.js";
 /** Copies or moves keys. Runs to completion even if the page is closed, to avoid leaving a move half done. */
 export async function relocate({ scope }: RequestContext, request: ApiRequest<"relocate">): Promise<TransferResult> {
   const plan = toRelocation(request);
+  const preview = new Preview();
   const ends = { cluster: scope.cluster, destination: scope.cluster };
-  const run = async (mode: Relocation["mode"]): Promise<TransferResult> => {
-    using work = new RelocationRun(ends, { ...plan, mode });
+  const run = async (rules: Partial<Relocation>): Promise<TransferResult> => {
+    using work = new RelocationRun(ends, { ...plan, ...rules });
     await work.finish().catch((error: unknown) => {
-      throw withProgress(error, mode === "write" ? work.done : 0);
+      throw withProgress(error, rules.mode === "dry-run" ? 0 : work.done);
     });
     const { written, replaced, unchanged, conflict: conflicts } = work.counts;
     return {
@@ -20,15 +23,18 @@ export async function relocate({ scope }: RequestContext, request: ApiRequest<"r
       unchanged,
       conflicts,
       firstConflict: work.firstConflict && byteText(work.firstConflict),
+      digest: preview.digest,
     };
   };
-  const seen = (await needsPrecheck(ends, plan)) ? await run("dry-run") : undefined;
-  if (seen !== undefined && seen.conflicts > 0) return { ...seen, written: 0, replaced: 0, unchanged: 0 };
-  return await run("write");
+  if (plan.range === "prefix" && !(await needsPrecheck(ends, plan))) return await run({});
+  const seen = await run({ mode: "dry-run", preview });
+  if (seen.conflicts === 0) return await run({});
+  if (seen.digest !== request.overwrites) return { ...seen, written: 0, replaced: 0, unchanged: 0 };
+  return await run({ existing: "overwrite", preview });
 }
 
 /** Throws RangeError for an invalid combination of source and destination. */
-function toRelocation({ kind, from, to, overwrites }: ApiRequest<"relocate">): Relocation {
+function toRelocation({ kind, from, to }: ApiRequest<"relocate">): Relocation {
   if (to === from.name) throw new RangeError("The destination is the same as the source. Enter a different name.");
   if (from.kind === "key" && to === "") throw new RangeError("The key name must not be empty.");
   if (from.kind === "prefix" && to.startsWith(from.name)) {
@@ -40,7 +46,7 @@ function toRelocation({ kind, from, to, overwrites }: ApiRequest<"relocate">): R
     kind,
     range: from.kind,
     move: { prefix: byteTextToBytes(from.name), destPrefix: byteTextToBytes(to) },
-    existing: overwrites ? "overwrite" : "refuse",
+    existing: "refuse",
     leases: "keep",
     mode: "write",
   };

@@ -4,17 +4,20 @@
  *
  * The first chunk is read in advance, so that a server error is reported before the browser opens the URL.
  */
+
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";
+import { ConfigSnapshot, formatConfig } from "../../../admin/config/export-config.js";
 import { deadlineText } from "../../../admin/error-text.js";
 import { readerOf } from "../../../admin/keys/readable-keys.js";
+import { findSource } from "../../../admin/members/snapshot-source.js";
 import { OperationError } from "../../../admin/operation-error.js";
 import { Export } from "../../../admin/transfer/export.js";
 import { onAbort } from "../../../base/async/abort.js";
 import { timerMsMax } from "../../../base/async/timers.js";
 import { byteTextToBytes } from "../../../base/go/go-formats.js";
-import { intersectIntervals, isEmpty } from "../../../base/keys/keys.js";
+import { endsInName, intersectIntervals, isEmpty } from "../../../base/keys/keys.js";
 import { bytes } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse } from "../../messages.js";
 import { intervalOfPart, type RequestContext } from "../request-context.js";
@@ -42,9 +45,26 @@ const unclaimedMsMax = 60_000;
 export class Downloads {
   private readonly waiting = new Map<string, Download>();
 
-  snapshot(context: RequestContext): Promise<ApiResponse<"snapshot">> {
-    const open: Source["open"] = (signal) => context.client.maintenance.snapshot({ signal });
-    return this.begin(context, { folder: "snapshot", name: `snapshot-${now()}.db`, open });
+  /** `advertised` has the endpoints of the members, which the configured endpoints may not all reach. */
+  async snapshot(
+    context: RequestContext,
+    { allowsStale }: ApiRequest<"snapshot">,
+    advertised: readonly string[],
+  ): Promise<ApiResponse<"snapshot">> {
+    const { cluster } = context.scope;
+    const source = await findSource(
+      cluster,
+      [...new Set([...cluster.endpoints, ...advertised])],
+      context.options.signal,
+    );
+    const doubt = source.status.isLearner
+      ? `${source.endpoint} is a learner, so its data may lack the latest writes`
+      : source.doubt;
+    if (doubt !== undefined && allowsStale !== true) return { doubt };
+    const open: Source["open"] = (signal) =>
+      context.client.maintenance.snapshot(cluster.at(source.endpoint, { signal }));
+    const name = `snapshot-${now()}${doubt === undefined ? "" : "-possibly-stale"}.db`;
+    return await this.begin(context, { folder: "snapshot", name, open });
   }
 
   async value(
@@ -57,10 +77,27 @@ export class Downloads {
     return await this.begin(context, { folder: "download", name, open: () => Readable.from([Buffer.from(kv.value)]) });
   }
 
-  export(context: RequestContext, request: ApiRequest<"export">): Promise<ApiResponse<"export">> {
-    const [only, second] = request.parts;
-    const name = `${(second === undefined && toFileName(only?.name ?? "")) || "keys"}-${now()}.jsonl`;
-    return this.begin(context, { folder: "download", name, open: (signal) => streamExport(context, request, signal) });
+  async export(context: RequestContext, request: ApiRequest<"export">): Promise<ApiResponse<"export">> {
+    const {
+      parts: [only, second],
+      format = "jsonl",
+      revision = 0,
+    } = request;
+    const name = `${(second === undefined && toFileName(only?.name ?? "")) || "keys"}-${now()}.${toFileName(format)}`;
+    if (format === "jsonl")
+      return await this.begin(context, {
+        folder: "download",
+        name,
+        open: (signal) => streamExport(context, request, signal),
+      });
+    if (only?.kind !== "prefix" || second !== undefined || endsInName(only.name))
+      throw new RangeError('only a prefix that ends in a separator such as "/" can be exported as configuration');
+    const snapshot = new ConfigSnapshot();
+    const reader = readerOf(context.client, context.scope.readable);
+    await snapshot.read(reader, byteTextToBytes(only.name), { ...context.options, revision: BigInt(revision) });
+    const content = Buffer.from(await formatConfig(format, snapshot.entries));
+    const download = await this.begin(context, { folder: "download", name, open: () => Readable.from([content]) });
+    return { ...download, leased: snapshot.leased };
   }
 
   /** Removes and returns the download at this path. Returns undefined if the path is unknown, was already used or has expired. */

@@ -15,16 +15,14 @@ import type {
   RevisionAtTime,
 } from "../../messages.js";
 import { summarizeChange } from "../format-values.js";
-import { asKeyText, type RequestContext, readableBelow, type Scope } from "../request-context.js";
-
-function format(time: Date): string {
-  return time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
-}
+import { asKeyText, type RequestContext, readableBelow, readRevision, type Scope } from "../request-context.js";
 
 export async function getRevisionAt(
   { client, options }: RequestContext,
-  { timeMs }: ApiRequest<"at">,
+  { timeMs, timeZone }: ApiRequest<"at">,
 ): Promise<RevisionAtTime> {
+  const format = (time: Date): string =>
+    time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium", timeZone });
   try {
     // The page's time input has a resolution of one second.
     const past = { time: new Date(timeMs), isWholeSecond: timeMs % 1000 === 0 };
@@ -47,15 +45,17 @@ export async function getRevisionAt(
 const limits = { ms: 250, found: 200 };
 
 export async function compareWithRevision(
-  { scope, client, options }: RequestContext,
-  { prefix, from, revision }: ApiRequest<"compare">,
+  context: RequestContext,
+  { prefix, from, revision, until: given }: ApiRequest<"compare">,
 ): Promise<Differences> {
+  const { scope, client, options } = context;
+  const until = given ?? (await readRevision(context));
   const endMs = performance.now() + limits.ms;
   const differences: Differences["differences"][number][] = [];
   for (const interval of readableBelow(scope, asKeyText(prefix), from === undefined ? undefined : asKeyText(from))) {
     const range = intervalToKeyRange(interval);
     const then = { client, range, options: { ...options, revision } };
-    const comparison = new Comparison(then, { client, range, options });
+    const comparison = new Comparison(then, { client, range, options: { ...options, revision: until } });
     for await (const found of comparison.run()) {
       for (const { difference, key, here, there } of found) {
         const name = byteText(key);
@@ -66,10 +66,10 @@ export async function compareWithRevision(
         });
       }
       if (performance.now() < endMs && differences.length < limits.found) continue;
-      return { differences, next: byteText(Buffer.concat([comparison.position, Uint8Array.of(0)])) };
+      return { differences, until, next: byteText(Buffer.concat([comparison.position, Uint8Array.of(0)])) };
     }
   }
-  return { differences, next: undefined };
+  return { differences, until, next: undefined };
 }
 
 const kinds: Readonly<Record<Difference, KeyEvent["kind"]>> = {

@@ -8,16 +8,18 @@ import { checkReadOptions, parseReadOptions } from "../../../admin/config/read-o
 import { checkEntrySize, defaultRequestBytesMax } from "../../../admin/config/write-plan.js";
 import type { ClusterCalls } from "../../../admin/connected-cluster.js";
 import { OperationError } from "../../../admin/operation-error.js";
-import type { DifferenceListener } from "../../../admin/transfer/batch-writer.js";
+import type { WriteRules } from "../../../admin/transfer/batch-writer.js";
 import { checkRecords, Import, type ImportPlan, rejectConflictingDuplicates } from "../../../admin/transfer/import.js";
 import { type Findings, readExport } from "../../../admin/transfer/import-reader.js";
+import { OutdatedPreviewError, Preview } from "../../../admin/transfer/preview.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go/go-formats.js";
 import { endsInName } from "../../../base/keys/keys.js";
 import type { PlannedChange } from "../../import-messages.js";
-import type { ApiRequest, ApiResponse } from "../../messages.js";
-import { previewValue, secretFlag } from "../format-values.js";
+import type { ApiRequest, ApiResponse, Step } from "../../messages.js";
+import { changedLines, secretFlag } from "../format-values.js";
 import { asByteText, asKeyText, type RequestContext } from "../request-context.js";
 import { withProgress } from "./copy-and-move.js";
+import { toStep } from "./revert.js";
 
 /** A server's default limit on operations per transaction. The import uses smaller transactions if the server has a lower limit. */
 const opsMax = 128;
@@ -27,28 +29,48 @@ const plannedChangesMax = 500;
 interface Input {
   readonly records: () => ReturnType<typeof readExport>;
   readonly remarks: readonly string[];
+  /** Set for configuration, which has no leases. */
+  readonly keepsLeases?: boolean;
 }
 
-/** Validates all of the input before writing anything. */
+/** Validates all of the input and makes the plan. Writes only if that plan is the confirmed one. */
 export async function importFiles(
   { scope }: RequestContext,
   request: ApiRequest<"import">,
 ): Promise<ApiResponse<"import">> {
   const { existing, withLeases } = request;
   const prefix = byteTextToBytes(request.prefix);
-  const changes: PlannedChange[] = [];
+  const [changes, steps]: [PlannedChange[], Step[]] = [[], []];
+  const preview = new Preview();
   const plan: ImportPlan = {
     move: { prefix, destPrefix: prefix },
-    existing: existing === "look" ? "refuse" : existing,
+    existing: "refuse",
     leaseTime: withLeases ? "granted" : "none",
     withAuth: false,
     opsMax,
-    mode: existing === "look" ? "dry-run" : "write",
+    mode: "dry-run",
+    preview,
     onDifference: (...difference) => changes.length < plannedChangesMax && changes.push(toChange(...difference)),
+    onCommit: (keys, revision) => steps.push(toStep(keys, revision)),
   };
-  const { records: read, remarks } = await readInput(scope.cluster, request, plan);
-  using work = new Import(scope.cluster, plan);
-  let keys = 0;
+  const input = await readInput(scope.cluster, request, plan);
+  const planned = await run(scope.cluster, plan, input);
+  changes.sort((one, other) => (one.key < other.key ? -1 : 1));
+  const report = { remark: input.remarks.join("\n"), changes, steps, digest: preview.digest };
+  if (existing === "look") return { ...planned, ...report };
+  if (preview.digest !== request.digest) return { ...planned, ...report, written: 0, isOutdated: true };
+  return { ...(await run(scope.cluster, { ...plan, existing, mode: "write" }, input)), ...report };
+}
+
+type Counts = Omit<ApiResponse<"import">, "remark" | "changes" | "steps" | "digest">;
+
+async function run(
+  cluster: ClusterCalls,
+  plan: ImportPlan,
+  { records: read, keepsLeases = false }: Input,
+): Promise<Counts> {
+  using work = new Import(cluster, { ...plan, keepsLeases });
+  let [keys, isOutdated] = [0, false];
   try {
     for await (const records of read()) {
       keys += records.filter(({ record }) => record.kind === "key").length;
@@ -57,29 +79,23 @@ export async function importFiles(
     await work.finish();
   } catch (error) {
     await work.drained().catch(() => undefined); // wait for in-flight writes so that they are counted; report the first error
-    throw withProgress(error, plan.mode === "write" ? work.counts.written + work.counts.replaced : 0);
+    isOutdated = error instanceof OutdatedPreviewError;
+    if (!isOutdated) throw withProgress(error, plan.mode === "write" ? work.counts.written + work.counts.replaced : 0);
   }
   const { written, replaced, unchanged, conflict, kept, expired } = work.counts;
   const firstConflict = work.firstConflict === "" ? undefined : work.firstConflict;
   const leftOut = keys - work.done + expired;
-  changes.sort((one, other) => (one.key < other.key ? -1 : 1));
-  return {
-    written,
-    replaced,
-    unchanged,
-    conflicts: conflict + kept,
-    firstConflict,
-    leftOut,
-    remark: remarks.join("\n"),
-    changes,
-  };
+  return { written, replaced, unchanged, conflicts: conflict + kept, firstConflict, leftOut, isOutdated };
 }
 
-function toChange(...[entry, stored]: Parameters<DifferenceListener>): PlannedChange {
-  const key = byteText(entry.key);
-  const [before, after] = [stored && previewValue(key, stored), previewValue(key, entry.value)];
-  const { isSecret } = { ...before, ...after, ...secretFlag(key, entry.value) };
-  return { key, before: before?.value, after: after.value, isSecret };
+function toChange(...[entry, stored]: Parameters<NonNullable<WriteRules["onDifference"]>>): PlannedChange {
+  const [key, before] = [byteText(entry.key), stored?.value ?? new Uint8Array()];
+  const leaseChange =
+    entry.lease === (stored?.lease ?? 0n)
+      ? []
+      : [entry.lease === 0n ? " loses its lease" : " gets the lease of the export"];
+  const lines = [...changedLines(before, entry.value), ...leaseChange];
+  return { key, isNew: stored === undefined, lines, isSecret: secretFlag(key, before, entry.value).isSecret };
 }
 
 /** Throws OperationError or InputError if the input cannot be imported. */
@@ -108,14 +124,10 @@ async function readInput(cluster: ClusterCalls, request: ApiRequest<"import">, p
     ...describeBlanks(config, options),
     ...emptyMaps,
   ];
-  return { records: () => toRecords(config.entries), remarks };
+  return { records: () => toRecords(config.entries), remarks, keepsLeases: true };
 }
 
-async function toSources({
-  content,
-  files = [{ name: "the file", content: content ?? "" }],
-  format = "",
-}: ApiRequest<"import">): Promise<readonly ConfigSource[]> {
+async function toSources({ files, format = "" }: ApiRequest<"import">): Promise<readonly ConfigSource[]> {
   const given = inputFormats.find((known) => known === format);
   if (given === undefined && format !== "") throw new InputError(`unknown format: use ${inputFormats.join(", ")}`);
   if (given === "dir") {

@@ -16,31 +16,32 @@ import { getWritePermission } from "./users-and-roles.js";
 
 export async function getKey(context: RequestContext, { key, revision }: ApiRequest<"key">): Promise<KeyResponse> {
   const at = revision === undefined ? {} : { revision };
-  const [{ header, kvs }, { writes }] = await Promise.all([
-    context.client.as(bytes).list(byteTextToBytes(key), { ...context.options, ...at }),
-    getWritePermission(context, { kind: "key", name: key }),
-  ]);
-  const [kv] = kvs;
-  return { kv: kv && (await toKeyView(context, kv)), revision: Number(header.revision), canWrite: writes === "all" };
+  const { header, kvs } = await context.client.as(bytes).list(byteTextToBytes(key), { ...context.options, ...at });
+  const canWrite = getWritePermission(context, { kind: "key", name: key }).writes === "all";
+  return {
+    kv: kvs[0] && (await toKeyView(context, kvs[0], revision !== undefined)),
+    revision: Number(header.revision),
+    canWrite,
+  };
 }
 
-export async function toKeyView(context: RequestContext, kv: KeyValue<Uint8Array>): Promise<KeyView> {
+export async function toKeyView(context: RequestContext, kv: KeyValue<Uint8Array>, isPast = false): Promise<KeyView> {
   return {
     key: byteText(kv.keyBytes),
     value: await formatForDisplay(byteText(kv.keyBytes), kv.value),
     createRevision: Number(kv.createRevision),
     modRevision: Number(kv.modRevision),
     version: kv.version,
-    lease: kv.lease === undefined ? undefined : await leaseView(context, kv.lease),
+    lease: kv.lease === undefined ? undefined : await leaseView(context, kv.lease, isPast),
   };
 }
 
 /**
  * Returns a lease's ID and remaining TTL. Only the leader tracks the TTL. The console uses serializable reads when the quorum is lost, so
- * the TTL is omitted for those reads.
+ * the TTL is omitted for those reads. A past TTL is unknown too.
  */
-async function leaseView({ client, options }: RequestContext, id: bigint): Promise<KeyView["lease"]> {
-  if (options.consistency === "serializable") return { id: leaseId(id), ttl: undefined };
+async function leaseView({ client, options }: RequestContext, id: bigint, isPast: boolean): Promise<KeyView["lease"]> {
+  if (isPast || options.consistency === "serializable") return { id: leaseId(id), ttl: undefined };
   const lease = await client.leases.timeToLive(id, options);
   return lease && { id: leaseId(id), ttl: lease.ttl };
 }

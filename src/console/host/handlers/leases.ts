@@ -12,6 +12,8 @@ import { asKeyText, type RequestContext, readableBelow } from "../request-contex
 import { LeaseReader, type VisibleLease } from "./lease-reader.js";
 
 const leasesMax = 1_000;
+/** Each lease takes one request. */
+const readLeasesMax = 100_000;
 const keysMax = 20;
 const queuesMax = 200;
 const claimsMax = 200;
@@ -19,15 +21,22 @@ const claimsMax = 200;
 export async function listLeases(context: RequestContext): Promise<LeasesResponse> {
   const reader = new LeaseReader(context);
   const ids = await reader.list();
-  const infos = await mapConcurrently(ids.slice(0, leasesMax), (id) => reader.read(id));
-  const alive = infos.filter((info) => info !== undefined);
-  const names = [...new Set(alive.flatMap(queueNames))].toSorted().slice(0, queuesMax);
-  const lines = await mapConcurrently(names, (name) => readQueue(context, name));
+  const infos = await mapConcurrently(ids.slice(0, readLeasesMax), (id) => reader.read(id));
+  const alive = infos.filter((info) => info !== undefined).toSorted((one, other) => one.ttl - other.ttl);
+  const claims = alive.flatMap(({ id, keys }) => keys.flatMap((key) => parseClaim(byteText(key), id) ?? []));
+  const names = [...new Set(claims.map(({ name }) => name))].toSorted();
+  const lines = await mapConcurrently(names.slice(0, queuesMax), (name) => readQueue(context, name));
+  const notes = [
+    reader.note,
+    ids.length > readLeasesMax &&
+      `Only the first ${readLeasesMax.toLocaleString("en")} leases were searched for locks.`,
+    names.length > queuesMax && `Only the first ${queuesMax} of ${names.length} locks and elections are shown.`,
+  ];
   return {
-    leases: alive.toSorted((one, other) => one.ttl - other.ttl).map((info) => toLeaseView(info, keysMax)),
+    leases: alive.slice(0, leasesMax).map((info) => toLeaseView(info, keysMax)),
     count: ids.length,
-    lines: lines.filter(({ claims }) => claims.length > 0),
-    note: reader.note,
+    lines: lines.filter((line) => line.claims.length > 0),
+    note: notes.filter(Boolean).join(" ") || undefined,
   };
 }
 
@@ -35,7 +44,7 @@ export async function listLeases(context: RequestContext): Promise<LeasesRespons
 export async function getLease(context: RequestContext, { id }: ApiRequest<"lease">): Promise<ApiResponse<"lease">> {
   const reader = new LeaseReader(context);
   const info = await reader.read(parseLeaseId(id));
-  const writable = await context.scope.writable();
+  const { writable } = context.scope;
   const isWritable = (key: Uint8Array): boolean => writable.some((interval) => contains(interval, keyText(key)));
   // The user cannot confirm the deletion of keys that are hidden.
   const canRevoke = writable.length > 0 && info?.keys.every(isWritable) === true && info.hasHiddenKeys !== true;
@@ -81,7 +90,11 @@ export async function revokeLease(
 }
 
 function parseLeaseId(id: string): bigint {
-  return parseInteger(id, { base: 16, sign: "signed" });
+  return parseInteger(
+    id,
+    { base: 16, sign: "signed" },
+    () => new InputError("a lease ID has up to 16 hexadecimal digits"),
+  );
 }
 
 /**
@@ -103,24 +116,40 @@ function toLeaseView({ id, ttl, grantedTtl, keys, hasHiddenKeys }: VisibleLease,
   };
 }
 
-/** Returns the names of the locks and elections that use this lease. Their keys have the form `<name>/<lease id in hex>`. */
-function queueNames({ id, keys }: VisibleLease): readonly string[] {
-  const end = `/${id.toString(16)}`;
-  return keys.map(byteText).flatMap((key) => (key.endsWith(end) ? [key.slice(0, -end.length)] : []));
+/** A claim's key is `<name>/<lease id in hex>`. The SDK's semaphores append a UUID, and its read-write locks also insert their mode. */
+const claimPattern =
+  /^(?<name>.*?)\/(?:(?<id>-?[\da-f]+)|(?:(?<mode>read|write)\/)?(?<ownId>-?[\da-f]+)-[\da-f-]{36})$/s;
+
+/** Returns undefined if the key is no claim of its lease on a lock, semaphore or election. */
+function parseClaim(key: string, lease: bigint | undefined): { name: string; kind: string } | undefined {
+  const { name = "", id, mode = "semaphore", ownId = id } = claimPattern.exec(key)?.groups ?? {};
+  return ownId !== undefined && ownId.replace(/^0+(?=.)/, "") === lease?.toString(16)
+    ? { name, kind: id === undefined ? mode : "lock" }
+    : undefined;
 }
 
-/** Returns the wait queue of a lock or election, ordered by create revision. The first entry is the holder or leader. */
+/** Returns the wait queue of a lock or election, ordered by create revision. A claim waits for every older key under the name. */
 async function readQueue({ scope, client, options }: RequestContext, name: string): Promise<WaitQueue> {
   const { start, end } = prefixInterval(asKeyText(`${name}/`));
   const isReadable = readableBelow(scope, start).some((part) => part.start === start && part.end === end);
-  if (!isReadable) return { name, claims: [] };
+  if (!isReadable) return { name, claims: [], more: 0 };
   const oldest = { ...options, sort: { by: "create" }, limit: claimsMax } as const;
-  const { kvs } = await client.as(bytes).list({ prefix: byteTextToBytes(`${name}/`) }, oldest);
-  const claims = kvs.filter(({ keyBytes, lease }) => byteText(keyBytes) === `${name}/${lease?.toString(16)}`);
+  const { kvs, count } = await client.as(bytes).list({ prefix: byteTextToBytes(`${name}/`) }, oldest);
+  const kinds = kvs
+    .map(({ keyBytes, lease }) => parseClaim(byteText(keyBytes), lease))
+    .map((one) => (one?.name === name ? one.kind : undefined));
+  const claims = kvs.map(({ keyBytes, lease = 0n, value }, at): WaitQueue["claims"][number] => {
+    const [key, kind] = [byteText(keyBytes), kinds[at]];
+    const isHeld = kinds.slice(0, at).every((older) => kind === "read" && older === "read");
+    // The server does not know a semaphore's number of permits.
+    const state =
+      kind === undefined ? "in the way" : isHeld ? "holder" : kind === "semaphore" ? "holder or waiting" : "waiting";
+    return { key, lease: leaseId(lease), state, ...previewValue(key, value) };
+  });
+  const more = count - kvs.length;
   return {
     name,
-    claims: claims.map(({ keyBytes, lease = 0n, value }) => {
-      return { key: byteText(keyBytes), lease: leaseId(lease), ...previewValue(byteText(keyBytes), value) };
-    }),
+    more,
+    claims: more > 0 ? claims : claims.slice(0, kinds.findLastIndex((kind) => kind !== undefined) + 1),
   };
 }

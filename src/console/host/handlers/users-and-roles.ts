@@ -5,7 +5,7 @@ import { mapConcurrently } from "../../../base/async/map-concurrently.js";
 import type { KeyPart } from "../../../base/keys/key-parts.js";
 import { intersectIntervals, isEmpty, rangeToInterval } from "../../../base/keys/keys.js";
 import type { Access, Grant, WritePermission } from "../../messages.js";
-import { describeError, intervalOfPart, type RequestContext } from "../request-context.js";
+import { intervalOfPart, type RequestContext } from "../request-context.js";
 
 /** Returns the users and roles. A user without the root role sees only their own account. */
 export async function getAccess(context: RequestContext): Promise<Access> {
@@ -13,14 +13,8 @@ export async function getAccess(context: RequestContext): Promise<Access> {
   const { auth } = client.raw;
   const status = await auth.authStatus({}, options).catch(() => undefined);
   const self = effectiveUser(scope.cluster);
-  let problem: string | undefined;
-  const names = await auth.userList({}, options).then(
-    ({ users }) => users,
-    (error: unknown) => {
-      problem = `Not all users are shown: ${describeError(error)}`;
-      return self === "" ? [] : [self];
-    },
-  );
+  const problem = scope.isRoot ? undefined : "Not all users are shown, because that needs the root role.";
+  const names = scope.isRoot ? (await auth.userList({}, options)).users : [self];
   const users = await mapConcurrently(names, async (name) => ({ name, ...(await auth.userGet({ name }, options)) }));
   const listed = problem === undefined ? (await auth.roleList({}, options)).roles : users.flatMap(({ roles }) => roles);
   const roles = await mapConcurrently([...new Set(listed)], async (role): Promise<Grant> => {
@@ -50,9 +44,9 @@ function describePermission({ permType, key, rangeEnd }: Permission): string {
   return `${verbs[permType] ?? "use"} ${rangeText(rangeToInterval(key, rangeEnd))}`;
 }
 
-export async function getWritePermission({ scope }: RequestContext, part: KeyPart): Promise<WritePermission> {
+export function getWritePermission({ scope }: RequestContext, part: KeyPart): WritePermission {
   const wanted = intervalOfPart(part);
-  const granted = (await scope.writable()).map((one) => intersectIntervals(one, wanted)).filter((one) => !isEmpty(one));
+  const granted = scope.writable.map((one) => intersectIntervals(one, wanted)).filter((one) => !isEmpty(one));
   const isAll = granted.some(({ start, end }) => start === wanted.start && end === wanted.end);
   return { writes: isAll ? "all" : granted.length > 0 ? "some" : "none" };
 }

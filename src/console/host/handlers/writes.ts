@@ -1,31 +1,23 @@
-/** Handlers that modify the store: put, delete, revert and undo. Loaded only if the console was started with --write. */
+/** Handlers that modify the store: put and delete. Loaded only if the console was started with --write. */
 
 import { Batcher } from "../../../admin/batcher.js";
-import { errorText } from "../../../admin/error-text.js";
-import { intervalToKeyRange, scanRange } from "../../../admin/keys/ranges.js";
-import { describePartialRevert, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
-import { OperationError } from "../../../admin/operation-error.js";
-import { syntaxProblem } from "../../../admin/values/syntax.js";
+import { scanRange } from "../../../admin/keys/ranges.js";
+import { syntaxByName, syntaxProblem } from "../../../admin/values/syntax.js";
 import { mapConcurrently } from "../../../base/async/map-concurrently.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go/go-formats.js";
 import type { KeyPart } from "../../../base/keys/key-parts.js";
 import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
-import type {
-  ApiRequest,
-  Count,
-  DeleteKeysResponse,
-  PartList,
-  PutKeyResponse,
-  RevertResponse,
-  Step,
-} from "../../messages.js";
-import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import type { ApiRequest, Count, DeleteKeysResponse, PutKeyResponse, Step } from "../../messages.js";
+import type { RequestContext } from "../request-context.js";
 import { toKeyView } from "./key-details.js";
 
 export async function put(
   context: RequestContext,
-  { key, value, ifRevision, ttl, syntax }: ApiRequest<"put">,
+  { key, value, ifRevision, ttl, syntax: wanted }: ApiRequest<"put">,
 ): Promise<PutKeyResponse> {
+  if (ttl !== undefined && !(Number.isSafeInteger(ttl) && ttl > 0))
+    throw new InputError("the TTL must be a whole number of seconds, 1 or more");
+  const syntax = wanted === "by name" ? syntaxByName(key) : wanted;
   const problem = syntax === undefined ? undefined : await syntaxProblem(syntax, value);
   if (problem !== undefined) return { kind: "malformed", problem: `Invalid ${syntax}: ${problem}` };
   const { client, options } = context;
@@ -48,7 +40,7 @@ export async function put(
 const firstMax = 8;
 
 export async function count({ client, options }: RequestContext, request: ApiRequest<"count">): Promise<Count> {
-  const [firstPart, ...others] = requestedParts(request);
+  const [firstPart, ...others] = request.parts;
   if (firstPart === undefined) throw new RangeError("no keys selected");
   const list = (part: KeyPart, revision: bigint) => {
     return client.as(bytes).list(toKeyRange(part), { ...options, revision, limit: firstMax, keysOnly: true });
@@ -71,7 +63,7 @@ export async function remove(
   const seen = guardRevision(request);
   const steps: Step[] = [];
   let [keys, isRefused] = [0, false];
-  const send = async (parts: Step["parts"]): Promise<void> => {
+  const send = async (parts: readonly KeyPart[]): Promise<void> => {
     if (isRefused) return;
     const ranges = parts.map(toKeyRange);
     const guards = seen === undefined ? [] : ranges.map((range) => cmp.modRevision(range).less(seen + 1n));
@@ -83,7 +75,7 @@ export async function remove(
     // belongs to an earlier write. That write must not be undone.
     if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
   };
-  await new Batcher<Step["parts"][number]>(() => 0).all(requestedParts(request), send, "together");
+  await new Batcher<KeyPart>(() => 0).all(request.parts, send, "together");
   return { kind: isRefused ? "conflict" : "done", keys, steps };
 }
 
@@ -103,62 +95,6 @@ function guardRevision({
   throw new InputError('a delete request must have either "revision" or "force": true');
 }
 
-function requestedParts(
-  request: { readonly key: string } | { readonly prefix: string } | PartList,
-): readonly KeyPart[] {
-  if ("key" in request) return [{ kind: "key", name: request.key }];
-  return "prefix" in request ? [{ kind: "prefix", name: request.prefix }] : request.parts;
-}
-
 function toKeyRange({ kind, name }: KeyPart): KeyRange {
   return kind === "key" ? byteTextToBytes(name) : scanRange(byteTextToBytes(name));
-}
-
-/**
- * Restores the keys under a prefix to their values at a revision. Rejects with an OperationError if a concurrent change prevented the
- * write.
- */
-export function revert(
-  context: RequestContext,
-  { prefix, revision, deletesNew }: ApiRequest<"revert">,
-): Promise<RevertResponse> {
-  const ranges = readableBelow(context.scope, asKeyText(prefix)).map(intervalToKeyRange);
-  return runReverts(
-    context,
-    ranges.map((range) => ({ ranges: [range], revision: BigInt(revision), deletesNew })),
-  );
-}
-
-export function undo(context: RequestContext, { steps }: ApiRequest<"undo">): Promise<RevertResponse> {
-  const plans = steps.flatMap(({ parts, revision }) => {
-    const until = BigInt(revision);
-    return parts.map((part) => ({ ranges: [toKeyRange(part)], revision: until - 1n, until, deletesNew: true }));
-  });
-  return runReverts(context, plans);
-}
-
-async function runReverts(
-  { client, options }: RequestContext,
-  plans: readonly Omit<RevertPlan, "isDryRun" | "options">[],
-): Promise<RevertResponse> {
-  let [written, deleted] = [0, 0];
-  const conflicts: string[] = [];
-  const skipped: string[] = [];
-  try {
-    for (const plan of plans) {
-      for await (const { key, outcome } of revertKeys(client, { ...plan, isDryRun: false, options })) {
-        if (outcome === "written") written++;
-        else if (outcome === "deleted") deleted++;
-        else if (outcome === "conflict") conflicts.push(byteText(key));
-        else if (outcome !== "kept") skipped.push(byteText(key));
-      }
-    }
-  } catch (error) {
-    const progress = describePartialRevert(error, written + deleted);
-    if (progress === undefined) throw error;
-    throw new OperationError("failed", `${progress} Retry to finish. Cause: ${errorText(error)}`, {
-      cause: error,
-    });
-  }
-  return { written, deleted, conflicts, skipped };
 }

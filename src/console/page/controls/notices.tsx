@@ -5,13 +5,14 @@ import type { RevertResponse, Step } from "../../messages.js";
 import { callApi, errorMessage } from "../api-client.js";
 import { counted, number, printable } from "../format.js";
 import { Channel, useChannel } from "../hooks.js";
-import { ConfirmButton } from "./dialog.js";
+import { ConfirmButton, useWork } from "./dialog.js";
 import { Icon } from "./icon.js";
 
 interface Notice {
   readonly text: string;
-  readonly undo?: (() => void) | undefined;
-  /** Whether the notice stays until it is closed or replaced by another persistent notice. A notice with `undo` always stays. */
+  /** If it rejects, the notice shows the error and keeps its button. */
+  readonly undo?: (() => Promise<void>) | undefined;
+  /** Whether the notice stays until it is closed or replaced by another persistent notice. A notice with `undo` is never replaced. */
   readonly stays?: boolean;
 }
 
@@ -25,18 +26,15 @@ export function notifyFailure(error: unknown): void {
 
 /** Shows a notice with an Undo button for a completed write. */
 export function notifyDone(text: string, steps: readonly Step[]): void {
-  const undo = (): void => {
-    notify({ text: "Undoing …", stays: true });
-    callApi("undo", { steps }).then((response) => notify({ text: revertText(response), stays: true }), notifyFailure);
-  };
-  notify({ text, undo: steps.length === 0 ? undefined : undo });
+  const undo = async (): Promise<void> => notify({ text: revertText(await callApi("undo", { steps })), stays: true });
+  notify({ text, stays: true, undo: steps.length === 0 ? undefined : undo });
 }
 
 const namesMax = 5;
 
 export function revertText({ written, deleted, conflicts, skipped }: RevertResponse): string {
   const skippedText =
-    namesSentence("Keys skipped because another client changed them", conflicts) +
+    namesSentence("Keys skipped because they have changed since", conflicts) +
     namesSentence("Keys skipped because they have or had a lease", skipped);
   return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${skippedText}`;
 }
@@ -73,34 +71,60 @@ function copyWithExecCommand(text: string): boolean {
 
 const briefMs = 3_000;
 
-/** Shows at most two notices: one transient and one persistent. A new notice replaces only the notice of the same kind. */
+const lastingMax = 50;
+
+type Lasting = Notice & { readonly id: number };
+
+/** Shows one transient notice and the latest persistent one. Earlier notices with an Undo button are behind a button. */
 export function Notices(): JSX.Element {
   const [brief, setBrief] = useState<Notice>();
-  const [lasting, setLasting] = useState<Notice & { readonly id: number }>();
+  const [lasting, setLasting] = useState<readonly Lasting[]>([]);
+  const [showsAll, setShowsAll] = useState(false);
   const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
+  const lastId = useRef(0);
   useChannel(notices, (notice) => {
-    if (notice.undo !== undefined || notice.stays === true) return setLasting({ ...notice, id: performance.now() });
+    if (notice.undo !== undefined || notice.stays === true) {
+      const latest = { ...notice, id: ++lastId.current };
+      return setLasting((all) => [...all.filter(({ undo }) => undo !== undefined), latest].slice(-lastingMax));
+    }
     // Restart the timer here. An effect runs after the next paint, and the previous timer could remove the new notice before then.
     clearTimeout(timer.current);
     timer.current = setTimeout(() => setBrief(undefined), briefMs);
     setBrief(notice);
   });
-  const undo = (): void => {
-    setLasting(undefined);
-    lasting?.undo?.();
-  };
+  const earlier = lasting.filter(({ id }) => id !== lastId.current).length;
+  const close = (id: number): void => setLasting((all) => all.filter((one) => one.id !== id));
   return (
     <footer class="notices" aria-live="polite">
       {brief !== undefined && <p>{brief.text}</p>}
-      {lasting !== undefined && (
-        <p key={lasting.id}>
-          <span>{lasting.text}</span>
-          {lasting.undo !== undefined && <ConfirmButton onPress={undo}>Undo</ConfirmButton>}
-          <button type="button" class="sign" aria-label="Close the notice" onClick={() => setLasting(undefined)}>
-            <Icon name="close" />
+      {earlier > 0 && (
+        <p>
+          <button type="button" class="quiet" aria-expanded={showsAll} onClick={() => setShowsAll(!showsAll)}>
+            {counted(earlier, "earlier change")}
           </button>
         </p>
       )}
+      {lasting.map(
+        (notice) =>
+          (showsAll || notice.id === lastId.current) && <LastingNotice key={notice.id} {...notice} onClose={close} />,
+      )}
     </footer>
+  );
+}
+
+function LastingNotice({ id, text, undo, onClose }: Lasting & { readonly onClose: (id: number) => void }): JSX.Element {
+  const { isBusy, problem, begin } = useWork();
+  return (
+    <p>
+      <span>{isBusy ? "Undoing …" : `${text}${problem && ` Undo failed: ${problem}`}`}</span>
+      {undo !== undefined && (
+        <ConfirmButton isDisabled={isBusy} onPress={() => begin(() => undo().then(() => onClose(id)))}>
+          Undo
+        </ConfirmButton>
+      )}
+      <button type="button" class="sign" aria-label="Close the notice" onClick={() => onClose(id)}>
+        <Icon name="close" />
+      </button>
+    </p>
   );
 }

@@ -3,10 +3,13 @@ import type { JSX } from "preact";
 import type { Grant } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { printable } from "../format.js";
-import { useRequest } from "../hooks.js";
+import { usePollCounter, useRequest } from "../hooks.js";
+
+/** On etcd, each user and role in a response appends to the Raft log. */
+const pollMs = 10_000;
 
 export function AccessView(): JSX.Element {
-  const { response, problem } = useRequest("access", {});
+  const { response, problem } = useRequest("access", {}, usePollCounter(pollMs));
   return (
     <main class="page">
       <div class="title">

@@ -7,7 +7,7 @@ import { callApi, download } from "../api-client.js";
 import { Icon } from "../controls/icon.js";
 import { type Item, Menu } from "../controls/menu.js";
 import { copy, notify, notifyFailure } from "../controls/notices.js";
-import { number } from "../format.js";
+import { counted, number } from "../format.js";
 import { useAbout, usePast } from "../hooks.js";
 import { pageUrl, partRoute, routeHash } from "../route.js";
 import { RelocateDialog } from "./copy-and-move.js";
@@ -22,9 +22,18 @@ export function copyNames(names: readonly string[]): void {
   else copy(text, names.length === 1 ? "The name" : "The list of names");
 }
 
-function useExport(parts: readonly KeyPart[]): Item {
+function useExport(parts: readonly KeyPart[], format: "jsonl" | "yaml" | "json" = "jsonl"): Item {
   const revision = usePast().past?.revision;
-  return { label: "Export", act: () => void callApi("export", { parts, revision }).then(download, notifyFailure) };
+  const run = async (): Promise<void> => {
+    const { leased = 0, ...file } = await callApi("export", { parts, revision, format });
+    download(file);
+    if (leased > 0)
+      notify({ text: `Left out ${counted(leased, "key")} with a lease. Export includes leases.`, stays: true });
+  };
+  return {
+    label: format === "jsonl" ? "Export" : `Export as ${format.toUpperCase()}`,
+    act: () => void run().catch(notifyFailure),
+  };
 }
 
 interface PartProps extends WritePermission {
@@ -39,11 +48,12 @@ export function PartActions({ part, writes, exists, revision }: PartProps): JSX.
   const [dialog, setDialog] = useState<"copy" | "move" | "import" | "delete">();
   const onClose = (): void => setDialog(undefined);
   const [isPrefix, isNamed] = [part.kind === "prefix", part.name !== ""];
-  const exporting = useExport([part]);
+  const [exporting, ...asConfig] = [useExport([part]), useExport([part], "yaml"), useExport([part], "json")];
   const items: readonly (Item | false)[] = [
     isPrefix && isNamed && { label: "Copy name", act: () => copyNames([part.name]) },
     { label: "Copy link", act: () => copy(pageUrl(context, linkBase) + routeHash(partRoute(part)), "The link") },
     exists && exporting,
+    ...(isPrefix ? asConfig : []),
     isPrefix && writes !== "none" && { label: "Import …", act: () => setDialog("import") },
     exists && isNamed && canWrite && { label: "Copy to …", act: () => setDialog("copy") },
     exists && isNamed && writes === "all" && { label: "Rename …", act: () => setDialog("move") },

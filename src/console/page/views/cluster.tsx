@@ -14,7 +14,7 @@ import type {
   MemberView,
 } from "../../cluster-messages.js";
 import { callApi, download } from "../api-client.js";
-import { ErrorMessage, useWork } from "../controls/dialog.js";
+import { ConfirmDialog, ErrorMessage, useWork } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { notifyFailure } from "../controls/notices.js";
 import { counted, duration, number, printable, size } from "../format.js";
@@ -70,11 +70,9 @@ export function ClusterView(): JSX.Element {
     <main class="page">
       <div class="title">
         <h1>Cluster</h1>
-        <p class="tools">
-          <button type="button" onClick={() => void callApi("snapshot", {}).then(download, notifyFailure)}>
-            <Icon name="download" /> Download a snapshot
-          </button>
-        </p>
+        <div class="tools">
+          <SnapshotButton />
+        </div>
       </div>
       <p class="facts">
         Charts span {duration(timeSpanMs(moments) / 1000)}. Gaps are periods when the console was idle.
@@ -98,6 +96,38 @@ export function ClusterView(): JSX.Element {
       </ul>
       {note === undefined && <Checks />}
     </main>
+  );
+}
+
+/** Without a quorum, the download needs a confirmation. */
+function SnapshotButton(): JSX.Element {
+  const [doubt, setDoubt] = useState<string>();
+  const work = useWork();
+  const request = async (allowsStale: boolean): Promise<void> => {
+    const response = await callApi("snapshot", { allowsStale });
+    setDoubt("doubt" in response ? response.doubt : undefined);
+    if ("path" in response) download(response);
+  };
+  const action = { words: "Download anyway", variant: "danger", act: () => request(true) } as const;
+  return (
+    <>
+      <button
+        type="button"
+        aria-busy={work.isBusy}
+        onClick={() => work.begin(() => request(false).catch(notifyFailure))}
+      >
+        <Icon name="download" /> Download a snapshot
+      </button>
+      {doubt !== undefined && (
+        <ConfirmDialog
+          title="Download a possibly stale snapshot?"
+          {...{ action, work }}
+          onClose={() => setDoubt(undefined)}
+        >
+          <p>No member has a quorum: {printable(doubt)}.</p>
+        </ConfirmDialog>
+      )}
+    </>
   );
 }
 

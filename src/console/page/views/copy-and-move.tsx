@@ -33,6 +33,8 @@ interface RelocateForm {
   readonly typed: string;
   readonly refused?: TransferResult;
   readonly overwrites?: boolean;
+  /** Whether `refused` replaces a refusal that the user had confirmed. */
+  readonly isOutdated?: boolean;
 }
 
 export function RelocateDialog({ kind, from, onClose }: RelocateProps): JSX.Element {
@@ -41,9 +43,9 @@ export function RelocateDialog({ kind, from, onClose }: RelocateProps): JSX.Elem
   const { typed, refused, overwrites = false } = form;
   const to = resolveDestination(from, typed, useAbout().separator);
   const act = async (): Promise<void> => {
-    const result = await callApi("relocate", { kind, from, to, overwrites });
+    const result = await callApi("relocate", { kind, from, to, overwrites: overwrites ? refused?.digest : undefined });
     const { written, replaced, unchanged, conflicts } = result;
-    if (conflicts > 0) return setForm({ typed, refused: result });
+    if (conflicts > 0) return setForm({ typed, refused: result, isOutdated: overwrites });
     notify({ text: `${counted(written + replaced + unchanged, "key")} ${words[kind].done}.` });
     onClose();
     navigate(partRoute({ kind: from.kind, name: to }));
@@ -51,7 +53,13 @@ export function RelocateDialog({ kind, from, onClose }: RelocateProps): JSX.Elem
   const action = { words: words[kind].action, variant: "main", act: to === from.name ? undefined : act } as const;
   const title = `${action.words} ${from.kind === "key" ? "" : "all keys under "}${nameText(from.name)}`;
   return (
-    <ConfirmDialog title={title} action={action} work={useWork()} objection={conflictText(refused)} onClose={onClose}>
+    <ConfirmDialog
+      title={title}
+      action={action}
+      work={useWork()}
+      objection={(form.isOutdated === true ? "The destination has changed. " : "") + conflictText(refused)}
+      onClose={onClose}
+    >
       <NameField text={typed} onText={(text) => setForm({ typed: text })}>
         {from.kind === "key" ? "New name" : "New prefix"}
       </NameField>

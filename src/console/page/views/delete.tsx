@@ -82,12 +82,18 @@ function deletedText([first, second]: PartList["parts"], within: string, keys: n
   return within === "" ? counted(keys, "key") : `${counted(keys, "key")} under ${printable(within)}`;
 }
 
-/** Lists the first of the `count` keys that a dialog is about to delete. */
-export function KeyNames({ names, count }: { readonly names: readonly string[]; readonly count: number }): JSX.Element {
+interface KeyNamesProps {
+  readonly names: readonly string[];
+  readonly count: number;
+  readonly label?: string;
+}
+
+/** Lists the first of the `count` keys that a dialog is about to change. */
+export function KeyNames({ names, count, label = "Keys to delete" }: KeyNamesProps): JSX.Element {
   const nameText = useNameText();
   // A list that scrolls must be reachable with the keyboard. A short list must not take the dialog's initial focus.
   return (
-    <ul class="names" aria-label="Keys to delete" tabIndex={names.length > unscrolledMax ? 0 : undefined}>
+    <ul class="names" aria-label={label} tabIndex={names.length > unscrolledMax ? 0 : undefined}>
       {names.map((name) => (
         <li key={name}>{nameText(name)}</li>
       ))}

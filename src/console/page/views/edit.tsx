@@ -6,8 +6,8 @@ import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { mergeTexts } from "../../../admin/values/merge.js";
 import { editedForm } from "../../../admin/values/one-line-json.js";
-import type { DisplayValue, KeyView } from "../../messages.js";
-import { callApi } from "../api-client.js";
+import type { DisplayValue, KeyView, Put } from "../../messages.js";
+import { callApi, Refusal } from "../api-client.js";
 import { ConfirmButton, ErrorMessage, useWork } from "../controls/dialog.js";
 import { notify, notifyDone } from "../controls/notices.js";
 import { createDraft, type Draft, drafts, isModified } from "../drafts.js";
@@ -53,14 +53,19 @@ function useEditing({ name, current, onOutdated }: EditProps) {
     if (marks.some((mark) => text.includes(mark))) setStep({ ...step, notice: notices.marked });
     else begin("reviewing");
   };
-  const save = async (ttl: number | undefined): Promise<void> => {
-    const objection = await put({ name, step, stored, ttl });
+  const save = async (): Promise<void> => {
+    const seconds = latest().ttl.trim();
+    if (!/^(?:[1-9]\d*)?$/.test(seconds))
+      throw new Refusal(
+        '"Expires after" must be a whole number of seconds, 1 or more. Leave it empty for no new expiry.',
+      );
+    const objection = await put({ name, step, stored, ttl: seconds === "" ? undefined : Number(seconds) });
     onOutdated();
     if (objection === undefined) drafts.end(name);
     else setStep({ ...step, ...objection });
   };
   const merge = (): void => {
-    const { draft, conflicts } = mergedWith(step.draft, stored);
+    const { draft, conflicts } = mergedWith(latest(), stored);
     if (conflicts === 0) begin("reviewing", draft);
     else begin("typing", draft, notices.unmerged);
   };
@@ -73,7 +78,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
 const notices = {
   unmerged: "Both versions changed the same lines. Resolve the conflicts between the markers.",
   marked: "The value still contains conflict markers. Resolve the conflicts and remove the markers.",
-  overtaken: "Not saved: another client changed the key just before your save.",
+  overtaken: "Not saved: the key changed just before your save.",
 };
 
 interface Saving {
@@ -102,10 +107,8 @@ type Editing = ReturnType<typeof useEditing>;
 export function EditPanel(props: EditProps): JSX.Element {
   const editing = useEditing(props);
   const { step, stored, isConflict, work } = editing;
-  const [seconds, setSeconds] = useState("");
-  const onSave = (): void =>
-    work.begin(() => editing.save(Number(seconds) > 0 ? Math.ceil(Number(seconds)) : undefined));
-  const ttlField = <TtlField seconds={seconds} onSeconds={setSeconds} hasLease={stored?.lease !== undefined} />;
+  const onSave = (): void => work.begin(editing.save);
+  const ttlField = <TtlField name={props.name} hasLease={stored?.lease !== undefined} />;
   return (
     <form class="edit" aria-label="Edit the value" onSubmit={(event) => event.preventDefault()}>
       {step.kind === "typing" ? (
@@ -201,20 +204,18 @@ function ReviewStep({ editing, onSave, children }: StepProps & { readonly onSave
   );
 }
 
-interface TtlFieldProps {
-  readonly seconds: string;
-  readonly onSeconds: (seconds: string) => void;
-  readonly hasLease: boolean;
-}
-
-function TtlField({ seconds, onSeconds, hasLease }: TtlFieldProps): JSX.Element {
+function TtlField({ name, hasLease }: { readonly name: string; readonly hasLease: boolean }): JSX.Element {
+  const onSeconds = (ttl: string): void => {
+    const draft = drafts.get(name);
+    if (draft !== undefined) drafts.update(name, { ...draft, ttl });
+  };
+  // A field of the type "number" would report invalid text as empty, and so save a permanent key.
   return (
     <label class="stay">
       Expires after
       <input
-        type="number"
-        min="1"
-        value={seconds}
+        inputMode="numeric"
+        value={drafts.get(name)?.ttl}
         placeholder={hasLease ? "keep lease" : "never"}
         onInput={(event) => onSeconds(event.currentTarget.value)}
       />
@@ -225,9 +226,8 @@ function TtlField({ seconds, onSeconds, hasLease }: TtlFieldProps): JSX.Element 
 
 /** Discards a draft. If the draft had changes, shows a notice with an Undo button. */
 function drop(name: string, draft: Draft): void {
-  const undo = (): void => {
-    const other = drafts.get(name);
-    if (other !== undefined) return notify({ text: "The key is being edited. Save or cancel that edit first.", undo });
+  const undo = async (): Promise<void> => {
+    if (drafts.get(name) !== undefined) throw new Refusal("The key is being edited. Save or cancel that edit first.");
     drafts.begin(name, draft);
     navigate(keyRoute(name));
   };
@@ -256,17 +256,18 @@ function mergedWith(draft: Draft, theirs: KeyView | undefined): { readonly draft
     ours: "yours",
     theirs: `theirs, r${modRevisionOrZero(theirs)}`,
   });
-  return { draft: { ...createDraft(theirs), text, marks }, conflicts };
+  return { draft: { ...createDraft(theirs), text, marks, ttl: draft.ttl }, conflicts };
 }
 
-/** Returns "JSON" or "YAML" if the stored value has that syntax. The new value must then have the same syntax. */
-function requiredSyntax(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
-  const syntax = kv?.value.syntax;
-  return syntax === "JSON" || syntax === "YAML" ? syntax : undefined;
+/** A stored JSON or YAML value must keep its syntax. A new key must have the syntax of its extension. */
+function requiredSyntax(kv: KeyView | undefined): Put["syntax"] {
+  const syntax = kv?.value.syntax ?? "by name";
+  return syntax === "text" || syntax === "hex" ? undefined : syntax;
 }
 
+/** Names no author, because the change may be the user's own rename, import or undo. */
 function conflictText(theirs: KeyView | undefined): string {
   return theirs === undefined
-    ? "Another client has deleted the key."
-    : `Another client has changed the key, at r${theirs.modRevision}.`;
+    ? "The key has been deleted or renamed since you began to edit."
+    : `The key has changed since you began to edit, at r${theirs.modRevision}.`;
 }

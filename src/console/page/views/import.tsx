@@ -4,19 +4,20 @@ import { useEffect, useState } from "preact/hooks";
 import { fileBytesMax, type ImportFile, type ImportOptions, type ImportRequest } from "../../import-messages.js";
 import type { ApiResponse } from "../../messages.js";
 import { callApi, errorMessage, Refusal } from "../api-client.js";
-import { Checkbox, ConfirmDialog, useWork } from "../controls/dialog.js";
+import { Checkbox, ConfirmDialog, NameField, useWork } from "../controls/dialog.js";
 import { useNameText } from "../controls/names.js";
-import { notify } from "../controls/notices.js";
+import { notifyDone } from "../controls/notices.js";
 import { counted, number, printable, size } from "../format.js";
 import { MaskedText } from "../secrets.js";
 
 interface ImportProps {
-  /** The keys of a configuration are placed below this prefix. The keys of an export that do not have it are skipped. */
   readonly prefix: string;
   readonly onClose: () => void;
 }
 
 interface ImportForm extends Required<ImportOptions> {
+  /** The keys of a configuration are placed below this prefix. The keys of an export that do not have it are skipped. */
+  readonly prefix: string;
   readonly files: readonly File[];
   readonly withLeases: boolean;
 }
@@ -29,7 +30,7 @@ interface Preview {
   readonly problem?: string;
 }
 
-const emptyForm: ImportForm = {
+const emptyForm: Omit<ImportForm, "prefix"> = {
   files: [],
   withLeases: true,
   format: "",
@@ -40,41 +41,60 @@ const emptyForm: ImportForm = {
 };
 
 export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
-  const [form, setForm] = useState(emptyForm);
+  const [form, setForm] = useState<ImportForm>({ ...emptyForm, prefix });
   const [latest, setLatest] = useState<Preview>();
   const [overwrites, setOverwrites] = useState(false);
+  const [refusal, setRefusal] = useState("");
   const work = useWork();
   useEffect(() => {
     const abort = new AbortController();
     if (form.files.length > 0)
-      void preview(prefix, form, abort.signal).then((result) => abort.signal.aborted || setLatest(result));
+      void preview(form, abort.signal).then((result) => abort.signal.aborted || setLatest(result));
     return () => abort.abort();
   }, [form]);
   const change = (changed: Partial<ImportForm>): void => {
     if (work.isBusy) return;
     setForm((old) => ({ ...old, ...changed }));
     setOverwrites(false);
+    setRefusal("");
   };
   const { request, outcome, problem = "" }: Partial<Preview> = latest?.form === form ? latest : {};
   const act = async (): Promise<void> => {
-    if (request === undefined) return;
-    const done = await callApi("import", { ...request, existing: overwrites ? "overwrite" : "skip" });
+    if (request === undefined || outcome === undefined) return;
+    const done = await callApi("import", {
+      ...request,
+      digest: outcome.digest,
+      existing: overwrites ? "overwrite" : "skip",
+    });
+    const imported = done.written + done.replaced;
     const skippedText = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
-    notify({ text: `${counted(done.written + done.replaced, "key")} imported${skippedText}.`, stays: true });
-    onClose();
+    if (imported > 0 || !done.isOutdated) notifyDone(`${counted(imported, "key")} imported${skippedText}.`, done.steps);
+    if (!done.isOutdated) return onClose();
+    change({});
+    setRefusal(
+      `Keys were modified after the plan was made, so ${imported === 0 ? "nothing" : "not everything"} was imported. This is the new plan.`,
+    );
   };
   const { written = 0, conflicts = 0 } = outcome ?? {};
   const keys = written + (overwrites ? conflicts : 0);
   const words = `Import ${counted(keys, "key")}`;
-  const action = { words, variant: "main", act: keys === 0 ? undefined : act, about: keys } as const;
-  const where = useNameText()(prefix);
+  const action = {
+    words,
+    variant: "main",
+    act: keys === 0 ? undefined : act,
+    about: `${keys} ${outcome?.digest}`,
+  } as const;
+  const where = useNameText()(form.prefix);
   const isFolder = form.format === "dir";
   return (
     <ConfirmDialog
-      title={prefix === "" ? "Import keys" : `Import keys under ${where}`}
-      objection={problem}
+      title={form.prefix === "" ? "Import keys" : `Import keys under ${where}`}
+      objection={problem || refusal}
       {...{ action, work, onClose }}
     >
+      <NameField text={form.prefix} onText={(text) => change({ prefix: text })}>
+        Prefix for a configuration's keys, or of the keys to take from an export
+      </NameField>
       <label class="field">
         <span>
           {isFolder
@@ -87,9 +107,17 @@ export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
           multiple
           {...(isFolder && { webkitdirectory: true })}
           onClick={(event) => work.isBusy && event.preventDefault()}
-          onChange={(event) => change({ files: [...(event.currentTarget.files ?? [])] })}
+          onChange={({ currentTarget: field }) => {
+            change({ files: [...(field.files ?? [])] });
+            field.value = ""; // otherwise choosing a corrected file of the same name is no change
+          }}
         />
       </label>
+      {form.files.length > 0 && (
+        <p class="note">
+          {form.files.length > 1 ? counted(form.files.length, "file") : printable(form.files[0]?.name ?? "")}
+        </p>
+      )}
       {!isFolder && form.files.length > 1 && <MergeOrder files={form.files} onChange={(files) => change({ files })} />}
       <Options form={form} onChange={change} />
       {form.files.length > 0 && latest?.form !== form && <p class="note">Comparing …</p>}
@@ -104,13 +132,13 @@ export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
   );
 }
 
-async function preview(prefix: string, form: ImportForm, signal: AbortSignal): Promise<Preview> {
+async function preview(form: ImportForm, signal: AbortSignal): Promise<Preview> {
   try {
     if (form.files.reduce((sum, file) => sum + file.size, 0) > fileBytesMax)
       throw new Refusal(
         `The console can import files of up to ${size(fileBytesMax)}. Use litectl import for larger files.`,
       );
-    const request = { ...form, prefix, files: await Promise.all(form.files.map(readFile)), existing: "look" } as const;
+    const request = { ...form, files: await Promise.all(form.files.map(readFile)), existing: "look" } as const;
     return { form, request, outcome: await callApi("import", request, signal) };
   } catch (error) {
     return { form, problem: errorMessage(error) };
@@ -250,17 +278,17 @@ function Plan({
   const others = written + conflicts - changes.length;
   return (
     <section class="names" tabIndex={0} aria-label="Plan">
-      {changes.map(({ key, before, after, isSecret }) => (
+      {changes.map(({ key, isNew, lines, isSecret }) => (
         <p key={key}>
           <b>
-            {before === undefined ? "+" : "~"} {printable(key)}
+            {isNew ? "+" : "~"} {printable(key)}
           </b>{" "}
+          {!isNew && !overwrites && "(skipped) "}
           <MaskedText name={key} isSecret={isSecret}>
-            {before !== undefined && <del>{printable(before)}</del>}
-            {before !== undefined && " → "}
-            {printable(after)}
+            {lines.map((line, at) => (
+              <samp key={at}>{printable(isNew ? line.slice(1) : line).replace(/(?<=.) (?= *$)/g, "␣")}</samp>
+            ))}
           </MaskedText>
-          {before !== undefined && !overwrites && " (skipped)"}
         </p>
       ))}
       {others > 0 && <p>and {number(others)} more</p>}

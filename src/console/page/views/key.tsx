@@ -191,7 +191,8 @@ interface LeaseTtlProps {
 
 /** Shows the remaining TTL of the key's lease. Polls for it, because renewing a lease causes no event on the key. */
 function LeaseTtl({ name, lease }: LeaseTtlProps): JSX.Element {
-  const { response } = useRequest("key", { key: name }, usePollCounter(ttlPollMs));
+  const isPast = usePast().past !== undefined;
+  const { response } = useRequest("key", isPast ? undefined : { key: name }, usePollCounter(ttlPollMs));
   const { ttl, id } = response?.kv?.lease ?? lease;
   return (
     <span>

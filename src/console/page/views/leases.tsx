@@ -1,6 +1,6 @@
 /** The Leases view: locks and elections with their holders and waiters, the list of leases, and the details of one lease. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { LeaseView as Lease, LeasesResponse, WaitQueue } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
@@ -19,10 +19,17 @@ const pollMs = 3_000;
 const keysMax = 2;
 
 export function LeasesView(): JSX.Element {
-  const { response, problem } = useRequest("leases", {}, usePollCounter(pollMs));
+  // The host reads every lease for each response, so poll less often if there are very many.
+  const intervalMs = useRef(pollMs);
+  const { response, problem } = useRequest("leases", {}, usePollCounter(intervalMs.current));
+  intervalMs.current = pollMs * Math.ceil((response?.count || 1) / 10_000);
   const { shown = response, pointer } = useFreezeOnHover(response);
   const known = new Set(shown?.leases.map(({ id }) => id));
   const waiting = response?.leases.filter(({ id }) => !known.has(id)).length ?? 0;
+  // Under the pointer, the cards keep their places, but not their content.
+  const latest = new Map(response?.lines.map((line) => [line.name, line]));
+  const waitingLines =
+    response?.lines.filter(({ name }) => !shown?.lines.some((line) => line.name === name)).length ?? 0;
   return (
     <main class="page">
       <div class="title">
@@ -32,11 +39,14 @@ export function LeasesView(): JSX.Element {
       {response?.note !== undefined && <p class="caution">{response.note}</p>}
       <div class="toolbar">
         <h2>Locks and elections</h2>
+        <span class="note">{waitingLines > 0 && waitingText(waitingLines)}</span>
       </div>
-      {shown?.lines.length === 0 && <p class="empty">No locks or elections are active.</p>}
+      {shown?.lines.length === 0 && waitingLines === 0 && (
+        <p class="empty">No locks or elections {shown.note === undefined ? "are active" : "were found"}.</p>
+      )}
       <div class="tiles" {...pointer}>
-        {shown?.lines.map((line) => (
-          <WaitQueuePanel key={line.name} line={line} />
+        {shown?.lines.map(({ name }) => (
+          <WaitQueuePanel key={name} line={latest.get(name) ?? { name, claims: [], more: 0 }} />
         ))}
       </div>
       <div class="toolbar">
@@ -50,22 +60,28 @@ export function LeasesView(): JSX.Element {
   );
 }
 
-function WaitQueuePanel({ line: { name, claims } }: { readonly line: WaitQueue }): JSX.Element {
+function WaitQueuePanel({ line: { name, claims, more } }: { readonly line: WaitQueue }): JSX.Element {
   return (
     <div class="card tile" role="group" aria-label={printable(name)}>
       <h3>
         <Name text={name} />
       </h3>
       <ol class="claims">
-        {claims.map(({ key, lease, value, isSecret }, at) => (
+        {claims.map(({ key, lease, value, isSecret, state }) => (
           <li key={key}>
             <a href={routeHash(keyRoute(key))}>
-              {value === "" || isSecret === true ? `lease ${lease}` : printable(value)}
+              {state === "in the way"
+                ? printable(key)
+                : value === "" || isSecret === true
+                  ? `lease ${lease}`
+                  : printable(value)}
             </a>{" "}
-            <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "holder" : "waiting"}</span>
+            <span class={state === "holder" ? "badge good" : "badge"}>{state}</span>
           </li>
         ))}
       </ol>
+      {claims.length === 0 && <p class="note">released</p>}
+      {more > 0 && <p class="note">and {counted(more, "later key")}</p>}
     </div>
   );
 }

@@ -1,15 +1,17 @@
-/** Viewing keys at a past revision: the time picker, the list of changes since then, and reverting to that revision. */
+/** Viewing keys at a past revision: the time picker, and the list of changes since then. */
+
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Differences } from "../../messages.js";
 import { callApi, Refusal } from "../api-client.js";
-import { Checkbox, ConfirmDialog, ErrorMessage, useWork } from "../controls/dialog.js";
+import { ErrorMessage, useWork } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
-import { KeyLink, useNameText } from "../controls/names.js";
-import { notify, revertText } from "../controls/notices.js";
+import { KeyLink } from "../controls/names.js";
+import { notify } from "../controls/notices.js";
 import { formatTime, number, printable } from "../format.js";
 import { type Past, runWithRetry, usePast } from "../hooks.js";
 import { MaskedText } from "../secrets.js";
+import { RevertDialog } from "./revert.js";
 
 /** The banner that is shown while a past revision is being viewed, with a button that returns to the current revision. */
 export function PastBar(): JSX.Element {
@@ -37,11 +39,22 @@ export function TimePicker({ children }: { readonly children: ComponentChildren 
   const showPast = async (): Promise<void> => {
     const timeMs = new Date(field.current?.value ?? "").getTime();
     if (Number.isNaN(timeMs)) throw new Refusal("Select a date and time.");
-    const { revision, note } = await callApi("at", { timeMs });
+    if (timeMs > Date.now()) throw new Refusal("Select a time in the past.");
+    const { revision, note } = await callApi("at", {
+      timeMs,
+      timeZone: Intl.DateTimeFormat().resolvedOptions().timeZone,
+    });
     if (revision === undefined) throw new Refusal(note);
     if (note !== "") notify({ text: note, stays: true });
     setPastView({ revision, timeMs });
   };
+  const selectMinuteAgo = (): void => {
+    const time = new Date(Date.now() - 60_000);
+    // The field has the local time, without a zone.
+    if (field.current !== null)
+      field.current.value = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+  };
+  useLayoutEffect(selectMinuteAgo, [isOpen]);
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
     begin(showPast);
@@ -62,9 +75,12 @@ export function TimePicker({ children }: { readonly children: ComponentChildren 
         </button>
       </div>
       {isOpen && (
-        <form class="finding" onSubmit={submit}>
+        <form class="finding moment" onSubmit={submit}>
           <input ref={field} type="datetime-local" step="1" aria-label="Date and time" />
           <button type="submit">View</button>
+          <button type="submit" onClick={selectMinuteAgo}>
+            A minute ago
+          </button>
         </form>
       )}
       {isOpen && <ErrorMessage text={problem} />}
@@ -78,6 +94,8 @@ interface Compared {
   readonly differences: Differences["differences"];
   readonly state: "comparing" | "done" | "enough";
   readonly problem: string;
+  /** The revision up to which the changes are listed. */
+  readonly until?: number;
 }
 const initial: Compared = { differences: [], state: "comparing", problem: "" };
 
@@ -89,10 +107,10 @@ async function compare(
   setCompared(initial);
   let [compared, from]: [Compared, string | undefined] = [initial, undefined];
   while (compared.state === "comparing") {
-    const part: Differences = await callApi("compare", { prefix, revision, from }, signal);
+    const part: Differences = await callApi("compare", { prefix, revision, from, until: compared.until }, signal);
     const differences = [...compared.differences, ...part.differences];
     const state = part.next === undefined ? "done" : differences.length >= shownMax ? "enough" : "comparing";
-    compared = { differences, state, problem: "" };
+    compared = { differences, state, problem: "", until: part.until };
     from = part.next;
     setCompared(compared);
   }
@@ -107,7 +125,8 @@ interface PanelProps {
 
 /** Lists the differences between the past revision and the current one. A button reverts the keys to the past revision. */
 export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrite }: PanelProps): JSX.Element {
-  const [{ differences, state, problem }, setCompared] = useState(initial);
+  const [{ differences, state, problem, until }, setCompared] = useState(initial);
+  const [isDialogOpen, setDialogOpen] = useState(false);
   const [round, setRound] = useState(0);
   useEffect(() => {
     const abort = new AbortController();
@@ -123,7 +142,18 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
       )}
       {state === "comparing" && <p class="note">Comparing …</p>}
       {canRevert && mayWrite && differences.length > 0 && (
-        <RevertButton prefix={prefix} revision={revision} onDone={() => setRound(round + 1)} />
+        <div class="toolbar">
+          <button type="button" onClick={() => setDialogOpen(true)}>
+            Revert …
+          </button>
+        </div>
+      )}
+      {isDialogOpen && (
+        <RevertDialog
+          {...{ prefix, revision, until }}
+          onChanged={() => setRound(round + 1)}
+          onClose={() => setDialogOpen(false)}
+        />
       )}
       {differences.length > 0 && (
         <table class="card">
@@ -153,39 +183,5 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
       )}
       {state === "enough" && <p class="note">Showing the first {number(differences.length)}.</p>}
     </section>
-  );
-}
-
-interface RevertProps {
-  readonly prefix: string;
-  readonly revision: number;
-  readonly onDone: () => void;
-}
-
-function RevertButton({ prefix, revision, onDone }: RevertProps): JSX.Element {
-  const [isDialogOpen, setDialogOpen] = useState(false);
-  const [deletesNew, setDeletesNew] = useState(false);
-  const work = useWork();
-  const act = async (): Promise<void> => {
-    notify({ text: revertText(await callApi("revert", { prefix, revision, deletesNew })), stays: true });
-    setDialogOpen(false);
-    onDone();
-  };
-  const name = useNameText()(prefix);
-  const title = `Revert ${prefix === "" ? "all keys" : `all keys under ${name}`} to this revision?`;
-  const action = { words: "Revert", variant: "danger", act } as const;
-  return (
-    <div class="toolbar">
-      <button type="button" onClick={() => setDialogOpen(true)}>
-        Revert …
-      </button>
-      {isDialogOpen && (
-        <ConfirmDialog title={title} action={action} work={work} onClose={() => setDialogOpen(false)}>
-          <Checkbox isOn={deletesNew} onToggle={setDeletesNew}>
-            Also delete keys created after this revision
-          </Checkbox>
-        </ConfirmDialog>
-      )}
-    </div>
   );
 }

@@ -89,6 +89,7 @@ const foundMax = 1_000;
 const debounceMs = 150;
 
 const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
+const patternHint = " (A pattern matches whole key names, and does not search values.)";
 const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
 
 /** Runs a search. Names are searched before values, since names are fast to read and usually what the user wants. */
@@ -104,7 +105,7 @@ async function runSearch(
     let looked = 0;
     do {
       const part: SearchPage = await (isPattern(text)
-        ? callApi("search", { text, isInValues: false, from, revision }, signal)
+        ? callApi("search", { text, from, revision }, signal)
         : callApi("find", { words: wordsIn(text), among, from, revision }, signal));
       [from, looked] = [part.next, looked + part.looked];
       found = { keys: [...found.keys, ...part.found], looked, state: among, problem: "" };
@@ -160,6 +161,7 @@ export function SearchResults({
     <>
       <p class={found.problem === "" ? "note" : "problem"} role="status">
         {outcome(found)}
+        {isPattern(text) && found.state === "done" && patternHint}
       </p>
       <List
         items={keys}
