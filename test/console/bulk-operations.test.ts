@@ -106,7 +106,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
       ]);
     await fixture.audit();
     await fixture.button("Import 1 key").click();
-    await page.getByText("1 key imported, 1 skipped.").waitFor();
+    await page.getByText("1 key imported under a/, 1 skipped.").waitFor();
     expect([await fixture.keys(), await fixture.stored("a/3")]).toEqual([["a/1", "a/2", "a/3"], "changed"]);
     await fixture.choose("More", "Import …");
     await upload(buffer);
@@ -144,7 +144,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     expect(await fixture.keys()).toEqual(["c/old"]);
     await fixture.audit();
     await fixture.button("Import 3 keys").click();
-    await page.getByText("3 keys imported.").waitFor();
+    await page.getByText("3 keys imported under c/.").waitFor();
     expect([await fixture.stored("c/name"), await fixture.stored("c/password")]).toEqual(["<b>", "hunter2"]);
   });
 

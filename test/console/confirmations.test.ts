@@ -68,12 +68,32 @@ describe.skipIf(!hasBrowser).each(servers)("confirmations in the console of $nam
     await page.getByLabel("Overwrite keys that differ").check();
     await fixture.audit();
     await fixture.button("Import 303 keys").click();
-    await page.getByText("303 keys imported.").waitFor();
+    await page.getByText("303 keys imported under c/.").waitFor();
     expect(await fixture.client.get("c/leased")).toMatchObject({ value: "new", lease: lease.id });
     await fixture.put({ "c/k1x": "theirs" });
     await fixture.button("Undo").click();
     await page.getByText("3 keys restored, 300 deleted.").waitFor();
     expect(await pairs()).toEqual({ ...before, "c/k1x": "theirs" });
+  });
+
+  itOnce("undoes the lease that an import attached, after undoing a later import of the key", async () => {
+    await fixture.put({ k: "mine" });
+    const page = await fixture.open();
+    const lease = '{"lease_id":"7","granted_ttl":600,"remaining_ttl":600}\n{"key":"k","value":"first","lease":"7"}';
+    for (const [name, text] of Object.entries({ "a.jsonl": lease, "b.yaml": "k: second" })) {
+      await fixture.choose("More", "Import …");
+      await page.locator("[type=file]").setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+      await page.getByLabel("Overwrite keys that differ").check();
+      await fixture.button("Import 1 key").click();
+      await page.getByRole("dialog").waitFor({ state: "detached" });
+    }
+    expect(await fixture.client.get("k")).toMatchObject({ value: "second", lease: 7n });
+    await fixture.button("Undo").click();
+    await page.getByText("1 key restored.").waitFor();
+    await fixture.button("1 earlier change").click();
+    await fixture.button("Undo").click();
+    await expect.poll(() => fixture.stored("k")).toBe("mine");
+    expect((await fixture.client.get("k"))?.lease).toBeUndefined();
   });
 
   itOnce("reads a corrected file of the same name again", async () => {

@@ -11,11 +11,13 @@ export interface KeyChange {
   readonly after: Uint8Array | undefined;
   /** If `after` is a historical value, the lease that the key had at that time. */
   readonly lease?: bigint | undefined;
+  /** Whether the change also restores that lease, because it undoes a known write that may have replaced it. */
+  readonly restoresLease?: boolean | undefined;
 }
 
-/** Returns the lease option for the put. An existing key keeps its current lease. */
-export function leaseOption({ before }: KeyChange): Pick<PutOptions, "lease"> {
-  return before === undefined ? {} : { lease: "keep" };
+/** Returns the lease option for the put. By default, an existing key keeps its current lease. */
+export function leaseOption({ before, lease, restoresLease }: KeyChange): Pick<PutOptions, "lease"> {
+  return before === undefined || (restoresLease === true && lease === undefined) ? {} : { lease: "keep" };
 }
 
 export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | undefined): boolean {

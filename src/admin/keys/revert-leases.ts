@@ -12,9 +12,9 @@ import type { KeyChange } from "./compare-and-swap.js";
 export type Skipped = "released" | "held" | "taken";
 
 /** Returns the reason to skip a change, or undefined if it can be applied. */
-export function skipReason({ before, after, lease }: KeyChange): Skipped | undefined {
+export function skipReason({ before, after, lease, restoresLease }: KeyChange): Skipped | undefined {
   if (before === undefined) return lease === undefined ? undefined : "released";
-  if (before.lease === undefined) return undefined;
+  if (before.lease === undefined) return restoresLease === true && lease !== undefined ? "released" : undefined;
   if (after === undefined) return "held";
   return lease === undefined || lease === before.lease ? undefined : "taken";
 }

@@ -20,7 +20,7 @@ import { type KeyChange, leaseOption } from "./compare-and-swap.js";
 import { Comparison } from "./compare-keys.js";
 import { type Skipped, skipReason } from "./revert-leases.js";
 
-export interface RevertPlan extends WritePlan {
+export interface RevertPlan extends WritePlan, Pick<KeyChange, "restoresLease"> {
   /** Sorted and disjoint. */
   readonly ranges: readonly KeyRange[];
   /** Selects keys within the ranges. By default, all are reverted. */
@@ -114,15 +114,16 @@ function txnBytes({ key, after }: KeyChange): number {
 
 /** Yields the change that reverts each key, in key order. */
 async function* changesSince(client: EtcdClient, plan: RevertPlan): AsyncGenerator<KeyChange> {
-  const { ranges, selects = () => true, source = client, revision, until = 0n, options } = plan;
+  const { ranges, selects = () => true, source = client, revision, until = 0n, options, restoresLease = false } = plan;
   for (const range of ranges) {
     const then = { client: source, range, options: { ...options, revision } };
-    for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
+    const now = { client, range, options: { ...options, revision: until } };
+    for await (const found of new Comparison(then, now, { withLeases: restoresLease }).run()) {
       for (const { key, here, there } of found.filter((one) => selects(one.key))) {
         const lease = plan.ignoresLeases === true ? undefined : here?.lease;
         // Copy the values, which are valid only until the next page is read.
         const before = there && { ...there, value: Uint8Array.from(there.value) };
-        yield { key, before, after: here && Uint8Array.from(here.value), lease };
+        yield { key, before, after: here && Uint8Array.from(here.value), lease, restoresLease };
       }
     }
   }

@@ -22,7 +22,7 @@ import { countUsage } from "./handlers/usage.js";
 import { getAccess, getWritePermission } from "./handlers/users-and-roles.js";
 import { Permissions } from "./permissions.js";
 import { Quorum } from "./quorum-fallback.js";
-import { isLoginFailure, type RequestContext, type Scope } from "./request-context.js";
+import { isLoginFailure, isOutage, type RequestContext, type Scope } from "./request-context.js";
 import { keepTokenAlive } from "./token-refresh.js";
 
 type HandlerTable = {
@@ -84,6 +84,8 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
       } catch (error) {
         // The page's next update then has the new permissions.
         if (isEtcdError(error, "PermissionDenied") || isLoginFailure(error)) await permissions.refresh(0);
+        // The next attempt at a write then goes to a member that has a quorum.
+        if (isOutage(error) && !quorum.isLost) await quorum.probe();
         throw error;
       }
     },

@@ -143,9 +143,7 @@ const plannedLinesMax = 40;
 export function changedLines(before: Uint8Array, after: Uint8Array): readonly string[] {
   if (Buffer.compare(before, after) === 0) return [];
   if (!isText(before) || !isText(after))
-    return [`-${formatSize(before)}`, `+${formatSize(after)}, binary content differs`].slice(
-      before.length === 0 ? 1 : 0,
-    );
+    return [`-${formatSize(before)}`, `+${formatSize(after)}, binary`].slice(before.length === 0 ? 1 : 0);
   const lines = diffLines(Buffer.from(before).toString(), Buffer.from(after).toString()).filter((line) =>
     /^[-+]/.test(line),
   );

@@ -64,11 +64,9 @@ export function describeError(error: unknown): string {
   }
   if (isEtcdError(error, "UserEmpty")) return "cannot log in: authentication is enabled, but the console has no user";
   const text = errorText(error).replace(/^rpc error: code = \w+ desc = /, "");
-  if (text === deadlineText) return "the request to the cluster timed out";
-  return text.replace(
-    /(?:etcdserver: )?mvcc: ([a-z ]*[a-z])/g,
-    (_, message: string) => storeErrors[message] ?? message,
-  );
+  const plain = text.replace(/(?:etcdserver: )?mvcc: ([a-z ]*[a-z])/g, (_, raw: string) => storeErrors[raw] ?? raw);
+  const doubt = isEtcdError(error) && error.outcome === "unknown" ? ", and may still take effect" : "";
+  return (text === deadlineText ? "the request to the cluster timed out" : plain) + doubt;
 }
 
 const storeErrors: Readonly<Record<string, string>> = {

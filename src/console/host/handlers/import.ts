@@ -13,7 +13,7 @@ import { checkRecords, Import, type ImportPlan, rejectConflictingDuplicates } fr
 import { type Findings, readExport } from "../../../admin/transfer/import-reader.js";
 import { OutdatedPreviewError, Preview } from "../../../admin/transfer/preview.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go/go-formats.js";
-import { endsInName } from "../../../base/keys/keys.js";
+import { contains, endsInName, keyText } from "../../../base/keys/keys.js";
 import type { PlannedChange } from "../../import-messages.js";
 import type { ApiRequest, ApiResponse, Step } from "../../messages.js";
 import { changedLines, secretFlag } from "../format-values.js";
@@ -50,7 +50,11 @@ export async function importFiles(
     opsMax,
     mode: "dry-run",
     preview,
-    onDifference: (...difference) => changes.length < plannedChangesMax && changes.push(toChange(...difference)),
+    onDifference: (entry, stored) => {
+      if (stored === undefined && !scope.writable.some((interval) => contains(interval, keyText(entry.key))))
+        throw new InputError(`your roles do not permit writing ${byteText(entry.key)}`);
+      if (changes.length < plannedChangesMax) changes.push(toChange(entry, stored));
+    },
     onCommit: (keys, revision) => steps.push(toStep(keys, revision)),
   };
   const input = await readInput(scope.cluster, request, plan);

@@ -1,10 +1,18 @@
 /** Handlers that restore earlier values: revert and undo. Loaded only if the console was started with --write. */
+import { isSameValue } from "../../../admin/keys/compare-and-swap.js";
 import { intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { clipIntervals, merged } from "../../../admin/keys/readable-keys.js";
-import { describePartialRevert, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
+import {
+  applyChanges,
+  describePartialRevert,
+  type Reverted,
+  type RevertPlan,
+  revertKeys,
+} from "../../../admin/keys/revert.js";
 import { OperationError } from "../../../admin/operation-error.js";
 import { byteText } from "../../../base/go/go-formats.js";
 import { keyAfter, keyText } from "../../../base/keys/keys.js";
+import { bytes, type EtcdClient } from "../../../client/index.js";
 import type { ApiRequest, RevertResponse, Step } from "../../messages.js";
 import {
   asByteText,
@@ -46,7 +54,13 @@ export function undo(context: RequestContext, { steps }: ApiRequest<"undo">): Pr
         ? merged(step.parts.map(intervalOfPart))
         : clipIntervals(context.scope.readable, { start: asKeyText(step.first), end: keyAfter(asKeyText(step.last)) });
     const until = BigInt(step.revision);
-    return { ranges: intervals.map(intervalToKeyRange), revision: until - 1n, until, deletesNew: true };
+    return {
+      ranges: intervals.map(intervalToKeyRange),
+      revision: until - 1n,
+      until,
+      deletesNew: true,
+      restoresLease: true,
+    };
   });
   return runReverts(context, plans);
 }
@@ -67,7 +81,11 @@ async function runReverts(
   const spans = new Map<bigint, readonly [Uint8Array, Uint8Array]>();
   try {
     for (const plan of plans) {
-      for await (const { key, outcome, revision = 0n } of revertKeys(client, { ...plan, isDryRun, options })) {
+      for await (const { key, outcome, revision = 0n } of revertUnlessDifferent(client, {
+        ...plan,
+        isDryRun,
+        options,
+      })) {
         if (outcome === "written" || outcome === "deleted") {
           if (++counts[outcome] <= namesMax) names[outcome].push(byteText(key));
           if (!isDryRun) spans.set(revision, [spans.get(revision)?.[0] ?? key, key]);
@@ -81,4 +99,23 @@ async function runReverts(
   }
   const { conflicts, skipped, ...first } = names;
   return { ...counts, conflicts, skipped, first, steps: [...spans].map(([revision, keys]) => toStep(keys, revision)) };
+}
+
+/** A key that has its expected value and lease again is no conflict. That happens when a later change was undone first. */
+async function* revertUnlessDifferent(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
+  const conflicts: Reverted[] = [];
+  for await (const result of revertKeys(client, plan)) {
+    if (result.outcome === "conflict") conflicts.push(result);
+    else yield result;
+  }
+  if (conflicts.length === 0) return;
+  const { kvs } = await client.as(bytes).getMany(
+    conflicts.map(({ key }) => key),
+    plan.options,
+  );
+  const retries = conflicts.map(({ before, ...change }, at) => {
+    const isSame = isSameValue(kvs[at]?.value, before?.value) && kvs[at]?.lease === before?.lease;
+    return { ...change, before: isSame ? kvs[at] : before };
+  });
+  yield* applyChanges(client, plan, retries);
 }

@@ -15,8 +15,8 @@ export async function put(
   context: RequestContext,
   { key, value, ifRevision, ttl, syntax: wanted }: ApiRequest<"put">,
 ): Promise<PutKeyResponse> {
-  if (ttl !== undefined && !(Number.isSafeInteger(ttl) && ttl > 0))
-    throw new InputError("the TTL must be a whole number of seconds, 1 or more");
+  if (ttl !== undefined && !(Number.isInteger(ttl) && ttl > 0 && ttl <= 9e9))
+    throw new InputError("the TTL must be a whole number of seconds from 1 to 9,000,000,000");
   const syntax = wanted === "by name" ? syntaxByName(key) : wanted;
   const problem = syntax === undefined ? undefined : await syntaxProblem(syntax, value);
   if (problem !== undefined) return { kind: "malformed", problem: `Invalid ${syntax}: ${problem}` };

@@ -64,6 +64,7 @@ interface Work {
   readonly problem: string;
   /** Runs `work`, unless another operation is in progress. */
   readonly begin: (work: () => Promise<unknown>) => void;
+  readonly clearProblem: () => void;
 }
 
 /** Tracks the busy state and the error of an operation that the user started. */
@@ -83,7 +84,7 @@ export function useWork(): Work {
       (error: unknown) => end(errorMessage(error)),
     );
   };
-  return { ...state, begin };
+  return { ...state, begin, clearProblem: () => setState((old) => ({ ...old, problem: "" })) };
 }
 
 /** The primary button of a dialog. */

@@ -227,7 +227,9 @@ function Member({
         </p>
         <Addresses label="Clients" urls={member.clientUrls} />
         <Addresses label="Peers" urls={member.peerUrls} />
-        {lag !== undefined && <p class="note">{lag === 0 ? "up to date" : `${counted(lag, "change")} behind`}</p>}
+        {lag !== undefined && (lag > 0 || member.readMs !== undefined) && (
+          <p class="note">{lag === 0 ? "up to date" : `${counted(lag, "change")} behind`}</p>
+        )}
         {problem !== undefined && <p class="note deleted">{printable(problem)}</p>}
       </div>
       {chart("Calls", "callsPerSecond", perSecond)}

@@ -57,6 +57,7 @@ export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
     setForm((old) => ({ ...old, ...changed }));
     setOverwrites(false);
     setRefusal("");
+    work.clearProblem();
   };
   const { request, outcome, problem = "" }: Partial<Preview> = latest?.form === form ? latest : {};
   const act = async (): Promise<void> => {
@@ -68,7 +69,8 @@ export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
     });
     const imported = done.written + done.replaced;
     const skippedText = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
-    if (imported > 0 || !done.isOutdated) notifyDone(`${counted(imported, "key")} imported${skippedText}.`, done.steps);
+    if (imported > 0 || !done.isOutdated)
+      notifyDone(`${counted(imported, "key")} imported${where && ` under ${where}`}${skippedText}.`, done.steps);
     if (!done.isOutdated) return onClose();
     change({});
     setRefusal(
@@ -286,7 +288,11 @@ function Plan({
           {!isNew && !overwrites && "(skipped) "}
           <MaskedText name={key} isSecret={isSecret}>
             {lines.map((line, at) => (
-              <samp key={at}>{printable(isNew ? line.slice(1) : line).replace(/(?<=.) (?= *$)/g, "␣")}</samp>
+              <samp key={at}>
+                {printable(isNew ? line.slice(1) : line)
+                  .replace(/(?<=.) (?= *$)/g, "␣")
+                  .replace(/^[-+]$/, "$&⏎")}
+              </samp>
             ))}
           </MaskedText>
         </p>
