@@ -27,6 +27,7 @@ import { proxyRows } from "./proxy.js";
 import { figure, formatRunInfo, type Row, table } from "./report.js";
 import { timesColumns, timesRows } from "./revision-timestamps.js";
 import { buildStandaloneBinary, type Contender, litecdOnRuntimes } from "./runtimes.js";
+import { recipeRows } from "./sdk/recipes.js";
 import { sdkRows } from "./sdk/rows.js";
 import { UsageError } from "./settings.js";
 import { etcdctlIn, startTable } from "./start/table.js";
@@ -72,6 +73,7 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   failover: async ({ programs }) => [table(["litecd", "etcd"], await failoverRows(programs, progress))],
   proxy: async ({ programs }) => [table(["litecd", "etcd"], await proxyRows(programs, progress))],
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
+  recipes: async ({ programs }) => [table(["litecd", "etcd"], await recipeRows(programs, progress))],
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   inspect: (setup) =>
     compareWithEtcd(setup, async (all) => inspectRows(all, (await buildStandaloneBinary()).litectl, progress)),

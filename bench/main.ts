@@ -11,6 +11,7 @@
  * - `chart`: memory of a full store, compared with the Helm chart's limits
  * - `failover`: the cost of failures
  * - `sdk`: the SDK, compared with microsoft/etcd3
+ * - `recipes`: the SDK's work queue, and a contended counter
  * - `restore`: `litectl backup restore` of 1 GB and a million later puts
  * - `start`: startup time
  * - `apply`: `litectl apply`, compared with `litectl import`

@@ -6,6 +6,7 @@ type Unit =
   | "changes/s"
   | "events/s"
   | "objects/s"
+  | "jobs/s"
   | "MB/s"
   | "µs"
   | "ms"

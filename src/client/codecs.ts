@@ -203,7 +203,7 @@ function parse(value: Bytes): unknown {
   }
 }
 
-function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
+export function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
   const result = schema["~standard"].validate(parsed);
   if (result instanceof Promise) {
     // An unhandled rejection would terminate the process.

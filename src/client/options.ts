@@ -147,7 +147,9 @@ export function resolveSettings(options: ClientOptions): Settings {
   return {
     endpoints,
     // A header holds only printable ASCII.
-    name: (options.name ?? process.argv[1]?.split(/[/\\]/).at(-1))?.replace(/[^ -~]/gu, "?"),
+    name: (options.name ?? process.argv[1]?.split(/[/\\]/).at(-1))?.replace(/[^ -~]+/g, (text) =>
+      Buffer.from(text).toString("hex").replace(/../g, "%$&"),
+    ),
     tls: options.tls,
     auth: options.auth,
     routing: options.routing ?? "leader-writes",

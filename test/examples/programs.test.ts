@@ -1,7 +1,9 @@
 /** Checks that each example behaves as its header comment describes. */
+
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { EtcdClient } from "../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
+import { freePort } from "../support/free-ports.js";
 import { Program } from "./program.js";
 
 let server: TestServer;
@@ -76,47 +78,22 @@ describe("the service registry", () => {
   });
 });
 
-describe("the leader-elected worker", () => {
-  it("updates the sum only on the leader, and fails over when the leader stops", async () => {
-    await client.put("orders/1", "20");
-    const first = start("leader-elected-worker");
-    await first.logs(/the sum is 20$/);
-    const second = start("leader-elected-worker");
-    await second.logs(/is on standby$/);
-    await client.put("orders/2", "5");
-    await first.logs(/the sum is 25$/);
-    expect(await first.stop()).toBe(0);
-    await second.logs(/is the leader$/);
-    await client.delete("orders/1");
-    await second.logs(/the sum is 5$/);
-    expect((await client.get("report/sum"))?.value).toBe("5");
-    expect(second.lines.filter((line) => /sum is 20/.test(line))).toEqual([]);
-    expect(await second.stop()).toBe(0);
+describe("the mail service", () => {
+  it("accepts, limits and refuses mails over HTTP, and exits on SIGTERM", async () => {
+    await server.apply("examples/service/config.yaml", { prefix: "mail/config/" });
+    const program = start("service/main", String(await freePort()));
+    const url = `http://127.0.0.1:${await portOf(program)}/bob`;
+    const statuses = [];
+    for (const to of ["ada@example.com", "no address", "eve@example.com", "ada@example.com", "ada@example.com"])
+      statuses.push((await fetch(url, { method: "POST", body: JSON.stringify({ to, text: "hello" }) })).status);
+    expect(statuses).toEqual([202, 400, 202, 202, 429]);
+    await expect.poll(() => client.count({ prefix: "mail/sent/" }), { timeout: 10_000 }).toBeGreaterThanOrEqual(4);
+    expect(await program.stop()).toBe(0);
+    expect(await client.count({ prefix: "mail/instances/" })).toBe(0);
   });
 });
 
-describe("the job runner", () => {
-  it("records one result even if a worker is suspended during a job and resumes later", async () => {
-    const sleeper = start("job-runner", "work");
-    await sleeper.logs(/is ready$/);
-    // The worker may finish a job before it is suspended. In that case, try again with another job.
-    for (let job = 1; !sleeper.lines.some((line) => / lost its claim: /.test(line)); job += 1) {
-      await client.put(`jobs/queue/${job}`, `job ${job}`);
-      await sleeper.logs(new RegExp(`started: job ${job}$`));
-      sleeper.signal("SIGSTOP");
-      const other = start("job-runner", "work");
-      await expect.poll(() => client.count(`results/${job}`)).toBe(1);
-      expect(await other.stop()).toBe(0);
-      sleeper.signal("SIGCONT");
-      await sleeper.logs(new RegExp(`(finished|lost its claim): job ${job}$`));
-      const result = await client.get(`results/${job}`);
-      expect(result).toMatchObject({ version: 1, value: expect.stringContaining(`JOB ${job}`) });
-    }
-    expect(await sleeper.stop()).toBe(0);
-  });
-});
-
-const configure = (...args: string[]): ReturnType<typeof run> => run("config-service", ...args);
+const configure = (...args: string[]) => run("config-service", ...args);
 
 describe("the configuration service", () => {
   it("reloads valid changes, and rejects invalid values from any client", async () => {
@@ -171,20 +148,6 @@ describe("the configuration history", () => {
       'revision 3: {"logLevel":"info","requestsMax":20}',
       'revision 4: {"logLevel":"info","requestsMax":30}',
     ]);
-  });
-});
-
-describe("the distributed cron", () => {
-  it("runs each tick on exactly one of three runners", async () => {
-    const runners = [1, 2, 3].map(() => start("distributed-cron", "1"));
-    const ticks = (): string[] =>
-      runners
-        .flatMap(({ lines }) => lines.map((line) => /tick (\d+)$/.exec(line)?.[1] ?? ""))
-        .filter((tick) => tick !== "");
-    await expect.poll(() => ticks().length, { timeout: 15_000 }).toBeGreaterThanOrEqual(4);
-    expect(await Promise.all(runners.map((runner) => runner.stop()))).toEqual([0, 0, 0]);
-    expect(new Set(ticks()).size).toBe(ticks().length);
-    expect(ticks().length).toBe(await client.count({ prefix: "cron/report/" }));
   });
 });
 

@@ -9,6 +9,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 
 const recipes = {
   vitest: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/testing/vitest"], passed: /3 passed/ },
+  service: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/service"], passed: /3 passed/ },
   jest: {
     args: [
       "--experimental-vm-modules",
@@ -18,7 +19,7 @@ const recipes = {
     passed: /2 passed/,
   },
 } as const;
-const names = ["vitest", "jest"] as const;
+const names = ["vitest", "jest", "service"] as const;
 
 /** Resolves with the runner's output, and rejects if a test fails. Does not pass on the outer test runner's variables. */
 async function run(name: keyof typeof recipes, endpoint: string): Promise<string> {

@@ -68,10 +68,11 @@ const modules: readonly Module[] = [
   { prefix: `${watch}stream/`, mayImport: belowWatch },
   { prefix: `${watch}session/`, mayImport: [...belowWatch, `${watch}stream/`, `${watch}types.ts`] },
   // Libraries built on the SDK use only its public API.
-  ...["cache", "concurrency", "discovery", "mirror", "otel"].map((name) => ({
+  ...["cache", "concurrency", "mirror", "otel"].map((name) => ({
     prefix: `src/client/${name}/`,
     mayImport: ["src/client/index.ts", base],
   })),
+  { prefix: "src/client/discovery/", mayImport: [sdk, base, "src/client/cache/config.ts", "src/client/codecs.ts"] },
   // Logic shared by litectl and the console.
   {
     prefix: admin,
@@ -80,6 +81,7 @@ const modules: readonly Module[] = [
       sdk,
       `${backup}verdict.ts`,
       "src/certificates/",
+      "src/client/cache/config-value.ts",
       "src/client/transport/endpoint-urls.ts",
       "proto/",
     ],
@@ -153,6 +155,10 @@ const modules: readonly Module[] = [
     ],
   },
 
+  {
+    prefix: "src/server/testing/apply-files.ts",
+    mayImport: [base, sdk, "src/admin/config/", "src/server/testing/types.ts"],
+  },
   { prefix: runtime, mayImport: [base] },
   { prefix: "src/server/raft/", mayImport: [base] },
   { prefix: sqlite, mayImport: [base] },
@@ -371,6 +377,8 @@ const pagePackages = [
 
 /** Path prefixes that may import each package. An unlisted package may not be imported at all. */
 export const packages: Readonly<Record<string, readonly string[]>> = {
+  ajv: ["src/admin/config/schema-check.ts"],
+  "ajv-formats": ["src/admin/config/schema-check.ts"],
   // These are bundled into the page, so users of litecd do not install them.
   ...Object.fromEntries(pagePackages.map((name) => [name, ["src/console/page/"]])),
   "@bufbuild/protobuf": ["proto/", "src/"],

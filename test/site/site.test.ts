@@ -143,7 +143,7 @@ describe.skipIf(!hasBrowser)("the site", { timeout: 120_000 }, () => {
         "start/first-program.html",
         "guides/snapshots.html",
         "api/cache.html",
-        "examples/job-runner.mjs.html",
+        "examples/service/service.mjs.html",
         "404.html",
       ];
       await using tab = await openTab(screen);

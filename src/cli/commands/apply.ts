@@ -32,6 +32,7 @@ export default class Apply extends BaseCommand<typeof Apply> {
   static override examples = [
     "litectl apply -f config.yaml --prefix /config/ --dry-run",
     "litectl apply -f config.yaml --prefix /config/ --prune --yes",
+    "litectl apply -f config.yaml --prefix /config/ --schema config.schema.json",
     "litectl apply -f base.yaml -f prod.yaml --prefix /config/",
     "litectl apply -f routes.yaml --prefix traefik/ --layout traefik --prune --yes",
     "litectl apply -f config/ --prefix /config/ --prune --dry-run --exit-code",
@@ -44,6 +45,10 @@ export default class Apply extends BaseCommand<typeof Apply> {
     "non-atomic": Flags.boolean({ summary: "use several transactions if the plan does not fit in one" }),
     prefix: Flags.string({ summary: "prefix of the file's keys", default: "" }),
     prune: Flags.boolean({ summary: "delete keys below --prefix that are not in the file, unless they have a lease" }),
+    schema: Flags.string({
+      summary: "JSON Schema that the resulting keys below --prefix must match",
+      helpValue: "file",
+    }),
     values: Flags.boolean({
       summary: "show a diff of the values; the default for a dry run or a prompt at a terminal",
     }),
@@ -60,6 +65,7 @@ export default class Apply extends BaseCommand<typeof Apply> {
       throw badArguments("'apply' takes each file or folder after its own -f");
     if (files.indexOf("-") !== files.lastIndexOf("-")) throw badArguments("stdin can be read only once");
     if (files.includes("-") && process.stdin.isTTY) throw badArguments("'apply -f -' needs a file on stdin");
+    if (this.given.get("schema") === "") throw badArguments("--schema needs the name of a file");
     const reading = { ...parseReadOptions(values), prunes: values.prune };
     const format = parseFormatFlag(values.format, inputFormats);
     const prefix = byteTextToBytes(values.prefix);
@@ -75,7 +81,7 @@ export default class Apply extends BaseCommand<typeof Apply> {
     await using session = await this.connect("report");
     const showsValues = this.given.has("values") ? values.values : session.isHumanReadable && (isDryRun || asks);
     const { applyConfig } = await import("../transfer/apply.js");
-    const options = { files, format, reading, prefix, prunes, isDryRun, asks, showsValues };
+    const options = { files, format, reading, prefix, prunes, isDryRun, asks, showsValues, schema: values.schema };
     const changes = await applyConfig(session, { ...options, allowsBatches: values["non-atomic"] });
     this.isResultNegative = reportsDrift && changes > 0;
   }

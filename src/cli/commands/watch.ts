@@ -14,11 +14,11 @@ import { keyRange } from "../command-line/argument-checks.js";
 import { type CommandLine, parseCommandLine } from "../command-line/etcdctl-grammar.js";
 import { atFlag, type FlagValues, flagValues, integer } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
+import { type CommandMode, WatchCommand } from "../keys/watch-command.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { runCommand } from "../terminal/run-command.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 
 /** The flags allowed in a line of `watch -i`. */
@@ -41,7 +41,9 @@ export default class Watch extends BaseCommand<typeof Watch> {
   static override description =
     "Watches events stream on keys or prefixes.\n\n" +
     "A command after -- runs for every event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY,\n" +
-    "ETCD_WATCH_VALUE, ETCD_WATCH_KEY_BASE64 and ETCD_WATCH_VALUE_BASE64 in its environment.\n\n" +
+    "ETCD_WATCH_VALUE, ETCD_WATCH_KEY_BASE64 and ETCD_WATCH_VALUE_BASE64 in its environment. The watch ends if it fails.\n" +
+    "To reload a program, add --run-at-start, --coalesce and --keep-going. A run at the start or with --coalesce gets only\n" +
+    "ETCD_WATCH_REVISION.\n\n" +
     "On a terminal, shows each event's time, revision and change. --prev-kv adds a line diff of the value.\n" +
     `Use -w simple for the same output as in a pipe.\n\n${decodeText}`;
   static override usage = "watch [options] [key] [range_end] [-- command [arguments...]]";
@@ -51,19 +53,30 @@ export default class Watch extends BaseCommand<typeof Watch> {
     "litectl watch foo",
     "litectl watch --prefix /config/ --rev 10",
     "litectl watch foo -- env",
+    "litectl watch --prefix /config/ --run-at-start --coalesce --keep-going -- ./reload.sh",
   ];
   static override args = { key: Args.string(), range_end: Args.string() };
-  static override flags = watchFlags;
+  static override flags = {
+    ...watchFlags,
+    coalesce: Flags.boolean({ summary: "run the command once per revision, and once for all changes during a run" }),
+    "keep-going": Flags.boolean({ summary: "keep watching if the command fails" }),
+    "run-at-start": Flags.boolean({ summary: "also run the command when the watch has started" }),
+  };
 
   protected async execute({ flags, ...line }: Call<typeof Watch>): Promise<void> {
     const env = watchEnvironment(exactEnvironment());
     const decoding = parseDecoding(flags.decode);
+    const hasCommand = !flags.interactive && line.argsBeforeDashes !== undefined;
+    if (!hasCommand && (flags.coalesce || flags["keep-going"] || flags["run-at-start"]))
+      throw badArguments(
+        "--run-at-start, --coalesce and --keep-going need a command after --, and cannot be used with -i",
+      );
     if (flags.interactive) return this.interactive(env, decoding, flags);
     const order = parseWatchSpec(line, flags, env);
     const resolveRevision = await this.revisionResolver({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
     const resolved = flags.at === "" ? order : startingAfter(order, await resolveRevision(session));
-    const watch = new PrintedWatch(session, resolved, await eventPrinter(session, decoding));
+    const watch = new PrintedWatch(session, resolved, await eventPrinter(session, decoding), flags);
     await watch.run();
     throw new Failure(ExitCode.Interrupted, "watch is canceled by the server", { cause: new Error(watch.reason) });
   }
@@ -72,7 +85,11 @@ export default class Watch extends BaseCommand<typeof Watch> {
    * Runs `watch -i`. Each input line can start a watch, and all watches run concurrently until the input ends. An `--at` on the command
    * line applies to every input line that has no `--at` or `--rev` of its own.
    */
-  private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
+  private async interactive(
+    env: WatchEnvironment,
+    decoding: Decoding | undefined,
+    flags: LineFlags & CommandMode,
+  ): Promise<never> {
     const defaultResolver = this.given.has("at")
       ? await this.revisionResolver({ revision: flags.rev, at: flags.at })
       : undefined;
@@ -88,6 +105,7 @@ export default class Watch extends BaseCommand<typeof Watch> {
           session,
           resolveRevision ? startingAfter(order, await resolveRevision(session)) : order,
           print,
+          flags,
         );
         watches.push(watch);
         watch.run().catch(reject);
@@ -148,13 +166,15 @@ class PrintedWatch {
   beganAt = 0n;
   private readonly print: EventPrinter;
   private readonly watch: RawWatch;
+  private readonly command: WatchCommand | undefined;
   /** Why the server canceled the watch. */
   reason = "";
   /** Number of progress requests that still need a response. The requests are sent one at a time. */
   private pendingProgress = 0;
   private isCreated = false;
 
-  constructor(session: Session, order: WatchSpec, print: EventPrinter) {
+  constructor(session: Session, order: WatchSpec, print: EventPrinter, mode: CommandMode) {
+    this.command = order.command.length === 0 ? undefined : new WatchCommand(order.command, mode);
     this.session = session;
     this.order = order;
     this.print = print;
@@ -168,23 +188,29 @@ class PrintedWatch {
 
   /** Prints responses until the server cancels the watch. */
   async run(): Promise<void> {
+    await Promise.race([this.read(), ...(this.command ? [this.command.failure] : [])]);
+    await this.command?.drained();
+  }
+
+  private async read(): Promise<void> {
     for await (const response of this.watch) {
       if (response.canceled) await this.onCanceled(response);
       else if (response.events.length > 0) await this.onEvents(response);
-      else if (response.created) this.created(response);
+      else if (response.created) await this.created(response);
       else await this.onProgress(response);
     }
   }
 
-  private created({ header }: WatchResponse): void {
+  private async created({ header }: WatchResponse): Promise<void> {
     this.isCreated = true;
     this.beganAt = header?.revision ?? 0n;
     if (this.pendingProgress > 0) this.watch.requestProgress();
+    await this.command?.onStart(this.beganAt);
   }
 
   private async onEvents(response: WatchResponse): Promise<void> {
     await this.print(response, this);
-    if (this.order.command.length > 0) await runForEach(this.order.command, response);
+    await this.command?.onEvents(response);
   }
 
   /**
@@ -221,26 +247,6 @@ const rejectedResponse: WatchResponse = {
 function cancelReason({ compactRevision, cancelReason: reason }: WatchResponse): string {
   if (compactRevision !== 0n) return status.Compacted.message;
   return reason === "" ? status.FutureRev.message : reason;
-}
-
-/** Runs the command for each event in sequence. Throws Failure (exit code 1) on the first failure. */
-async function runForEach(command: readonly string[], { header, events }: WatchResponse): Promise<void> {
-  for (const { type, kv } of events) {
-    const key = kv?.key ?? new Uint8Array();
-    const value = kv?.value ?? new Uint8Array();
-    const ending = await runCommand(command, {
-      ...exactEnvironment(),
-      ETCD_WATCH_REVISION: `${header?.revision ?? 0n}`,
-      ETCD_WATCH_EVENT_TYPE: type === 0 ? '"PUT"' : '"DELETE"',
-      ETCD_WATCH_KEY: goQuote(key),
-      ETCD_WATCH_VALUE: goQuote(value),
-      ETCD_WATCH_KEY_BASE64: Buffer.from(key).toString("base64"),
-      ETCD_WATCH_VALUE_BASE64: Buffer.from(value).toString("base64"),
-    });
-    if (ending.kind === "success") continue;
-    await writeError(`command [${command.map((word) => goQuote(word)).join(" ")}] error (${ending.text})`);
-    throw quietFailure(ExitCode.Error);
-  }
 }
 
 /** The values of `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`. An unset variable is an empty string. */

@@ -16,7 +16,7 @@ import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { requireConfirmation } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
-import { loadConfig, openInputs, warnOfOmissions, withRequestLimit } from "./input.js";
+import { loadConfig, openInput, openInputs, warnOfOmissions, withRequestLimit } from "./input.js";
 import { changeReport, omissionsText, planText, resultText } from "./plan-report.js";
 
 export interface ApplyOptions {
@@ -31,6 +31,8 @@ export interface ApplyOptions {
   readonly showsValues: boolean;
   /** Whether a plan may take several transactions. */
   readonly allowsBatches: boolean;
+  /** The path of a JSON Schema. */
+  readonly schema: string | undefined;
 }
 
 /** Maximum number of changes that are listed at a terminal, except in a dry run. */
@@ -40,7 +42,9 @@ const listedMax = 1_000;
 export async function applyConfig(session: Session, options: ApplyOptions): Promise<number> {
   await using input = await openInputs(options.files, options.format, limits.bytes);
   const config = await loadConfig(input.parts, options.prefix, options.reading);
+  const check = options.schema ? await loadSchemaCheck(session, options.schema, options.prefix) : undefined;
   const planner = await makePlan(session, { ...config, name: input.name }, options);
+  await check?.(planner);
   const { counts, steps } = planner;
   const division = await withRequestLimit(session, input, (bytesMax) => divide(session, steps, bytesMax));
   const { batches, obstacle } = division;
@@ -65,6 +69,17 @@ export async function applyConfig(session: Session, options: ApplyOptions): Prom
   const result = (): string => `${resultText(steps.length, revision)}${undoText(undo)}\n`;
   await printReport(session, [{ text: result, data: { ...data, transactions, revision, undo } }]);
   return steps.length;
+}
+
+async function loadSchemaCheck(
+  session: Session,
+  path: string,
+  prefix: Uint8Array,
+): Promise<(planner: Planner) => Promise<void>> {
+  const { checkPlan, loadSchema } = await import("../../admin/config/schema-check.js");
+  await using file = await openInput(path, "json", limits.bytes);
+  const schema = await loadSchema(file);
+  return (planner) => checkPlan(session, planner, { prefix, schema });
 }
 
 /** Compares the configuration with the cluster, and prints each change. */

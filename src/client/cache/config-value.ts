@@ -49,7 +49,10 @@ export function buildValue<T>(
     problem ??= [...described, ...(others > 0 ? [`and ${others} more`] : [])].join("; ");
     if (!flatten(entries.filter(({ node }) => refused.has(node)))) break;
   }
-  return { problem: problem ?? `no reading of the values was found in ${validationsMax} validations` };
+  problem ??= `no reading of the values was found in ${validationsMax} validations`;
+  return {
+    problem: problem.replace(/\p{Cc}/gu, (control) => `\\x${control.charCodeAt(0).toString(16).padStart(2, "0")}`),
+  };
 }
 
 function advance(node: Node, refusal: string): boolean {

@@ -93,22 +93,54 @@ export async function createConfig<T = Record<string, unknown>>(
   knownOptions.create.check(options);
   if (typeof prefix !== "string" || endsInName(prefix))
     throw new TypeError('createConfig() needs a prefix that ends in a separator, such as { prefix: "/config/" }');
+  checkSchema(schema);
+  return await createLiveValue(
+    kv,
+    { what: "the configuration", prefix, onError, build: (content) => buildConfig(content, prefix, schema) },
+    limits,
+  );
+}
+
+export function checkSchema(schema: StandardSchema<unknown> | undefined): void {
   if (schema !== undefined && typeof schema?.["~standard"]?.validate !== "function")
     throw new TypeError("schema must implement Standard Schema, as the schemas of zod, Valibot and ArkType do");
+}
+
+type Content = ReturnType<Cache<Uint8Array>["peekList"]>;
+
+interface Source<T> extends Pick<ConfigOptions<T>, "prefix" | "onError"> {
+  /** Names the value in messages. */
+  readonly what: string;
+  /** Throws to refuse the content, and calls `report` for a problem that it works around. */
+  readonly build: (content: Content, report: (error: Error) => void) => T;
+}
+
+/** Builds a value from the keys below a prefix, and again whenever they change. */
+export async function createLiveValue<T>(kv: Kv<unknown>, source: Source<T>, limits: CacheOptions): Promise<Config<T>> {
+  const { prefix, onError } = source;
   if (onError !== undefined && typeof onError !== "function") throw new TypeError("onError must be a function");
   const cache = await createCache(kv.as(bytes), prefix === "" ? { all: true } : { prefix }, limits);
   const log = Reflect.get(kv, logCallback) as ((entry: LogEntry) => void) | undefined;
   const report = onError ?? (({ message }: Error): void => warn(log, message, { code: "LITECD_CONFIG" }));
   try {
-    return new LiveConfig(cache, { prefix, schema, report });
+    return new LiveConfig(cache, { ...source, onError: report });
   } catch (error) {
     await cache.close();
     throw error;
   }
 }
 
-interface Source<T> extends Pick<ConfigOptions<T>, "prefix" | "schema"> {
-  readonly report: (error: Error) => void;
+function buildConfig<T>({ revision, kvs }: Content, prefix: string, schema: StandardSchema<T> | undefined): T {
+  const binary = kvs.find(({ key, keyBytes }) => key.includes("\ufffd") && !isUtf8(keyBytes));
+  const built = binary
+    ? { problem: `the key ${JSON.stringify(binary.key)} is not valid UTF-8` }
+    : buildValue(
+        kvs.map(({ key, value }) => [key.slice(prefix.length), value]),
+        schema,
+      );
+  if ("value" in built) return built.value;
+  const problem = `the configuration at ${JSON.stringify(prefix)} does not match the schema at revision ${revision}`;
+  throw new EtcdError(`${problem}: ${built.problem}`, { code: "Decode", grpcStatus: 0, outcome: "not-applied" });
 }
 
 class LiveConfig<T> implements Config<T> {
@@ -191,9 +223,9 @@ class LiveConfig<T> implements Config<T> {
         this.#isOutdated = true;
       }
     } catch (error) {
-      const { prefix } = this.#source;
+      const { what, prefix } = this.#source;
       this.#report(
-        new Error(`the configuration at ${JSON.stringify(prefix)} is no longer updated: ${toError(error).message}`, {
+        new Error(`${what} at ${JSON.stringify(prefix)} is no longer updated: ${toError(error).message}`, {
           cause: error,
         }),
       );
@@ -218,26 +250,11 @@ class LiveConfig<T> implements Config<T> {
   }
 
   #build(): T {
-    const { prefix, schema } = this.#source;
-    const { revision, kvs } = this.#cache.peekList();
-    const binary = kvs.find(({ key, keyBytes }) => key.includes("\ufffd") && !isUtf8(keyBytes));
-    const built = binary
-      ? { problem: `the key ${JSON.stringify(binary.key)} is not valid UTF-8` }
-      : buildValue(
-          kvs.map(({ key, value }) => [key.slice(prefix.length), value]),
-          schema,
-        );
-    if ("value" in built) return built.value;
-    const problem = `the configuration at ${JSON.stringify(prefix)} does not match the schema at revision ${revision}`;
-    const reason = built.problem.replace(
-      /\p{Cc}/gu,
-      (control) => `\\x${control.charCodeAt(0).toString(16).padStart(2, "0")}`,
-    );
-    throw new EtcdError(`${problem}: ${reason}`, { code: "Decode", grpcStatus: 0, outcome: "not-applied" });
+    return this.#source.build(this.#cache.peekList(), (error) => this.#report(error));
   }
 
   #report(error: Error): void {
-    queueMicrotask(() => this.#source.report(error));
+    queueMicrotask(() => this.#source.onError?.(error));
   }
 
   #end(queue: AsyncQueue<{ readonly value: T }>): void {

@@ -92,6 +92,19 @@ export async function revokeLostSession(client: Kv, { lease }: Session, scope: W
   }
 }
 
+/** Stops renewing a lease, and revokes it even if it was lost, for the same reason. If the revoke fails, the lease is left to expire. */
+export async function abandonLease(client: Kv<unknown>, lease: Lease): Promise<void> {
+  lease.release();
+  try {
+    await getViewInternals<Leases>(client).leases.revoke(lease.id, {
+      timeoutMs: lease.ttl * 1000,
+      retry: "idempotent",
+    });
+  } catch (error) {
+    if (!isEtcdError(error)) throw error;
+  }
+}
+
 /** Releases the in-process mutex and wakes the next waiter. */
 export type UnlockLocal = () => void;
 

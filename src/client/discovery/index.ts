@@ -3,6 +3,7 @@
  *
  * @module litecd/discovery
  */
+
 export {
   endpoints,
   type RegisterOptions,
@@ -11,3 +12,4 @@ export {
   type ServiceRegistration,
 } from "./register.js";
 export { registerEtcdResolver } from "./resolver.js";
+export { type TrackOptions, trackEndpoints } from "./track-endpoints.js";

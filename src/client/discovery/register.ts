@@ -1,13 +1,16 @@
 /** Registers service addresses and lists a service's endpoints. */
 import { optionNames } from "../../base/option-names.js";
-import { type Kv, keepRegistered, type Lease, type Registration } from "../index.js";
+import { validated } from "../codecs.js";
+import { type Kv, keepRegistered, type Lease, type Registration, type StandardSchema } from "../index.js";
 
 /** Options of `register`. */
-export interface RegisterOptions {
+export interface RegisterOptions<M = unknown> {
   /** The lease TTL in seconds. If the service crashes, its registration is removed after this time. Defaults to 10. */
   readonly ttl?: number | undefined;
   /** Any JSON-serializable value, passed to clients that look up the service. */
-  readonly metadata?: unknown;
+  readonly metadata?: NoInfer<M> | undefined;
+  /** Validates the metadata before it is written, and gives it its type. */
+  readonly schema?: StandardSchema<unknown, M> | undefined;
   /** Aborting this signal ends the registration, as disposing the registration does. */
   readonly signal?: AbortSignal | undefined;
   /** The timeout in milliseconds for the initial registration and for each later call. Defaults to the client's timeout. */
@@ -15,7 +18,7 @@ export interface RegisterOptions {
 }
 
 /** An active service registration. Disposing it deregisters the service immediately. */
-export interface ServiceRegistration extends AsyncDisposable {
+export interface ServiceRegistration<M = unknown> extends AsyncDisposable {
   /** The key of the registration. */
   readonly key: string;
   /** The key's current lease. Undefined if the lease was lost and the service has not been registered again yet. */
@@ -28,21 +31,21 @@ export interface ServiceRegistration extends AsyncDisposable {
   /** Deregisters the service, like disposing the registration. */
   close(): Promise<void>;
   /** Replaces the metadata. */
-  update(metadata: unknown): Promise<void>;
+  update(metadata: M): Promise<void>;
 }
 
-const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]);
+const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "schema", "signal", "timeoutMs"]);
 
 /**
  * Registers a service address under a lease that is kept alive. If the lease is lost, the address is registered again. Resolves once the
  * service can be discovered, and rejects if the initial registration fails.
  */
-export async function register(
+export async function register<M = unknown>(
   client: Kv<unknown>,
   service: string,
   addr: string,
-  options: RegisterOptions = {},
-): Promise<ServiceRegistration> {
+  options: RegisterOptions<M> = {},
+): Promise<ServiceRegistration<M>> {
   // An invalid address would be stored without error, but discovery would silently skip it.
   if (typeof addr !== "string" || addr === "") {
     const given =
@@ -50,20 +53,34 @@ export async function register(
     throw new TypeError(`the service address must be a string such as "10.0.0.7:8080", not ${given}`);
   }
   known.check(options);
-  const { metadata, ...registrationOptions } = options;
+  const { metadata, schema, ...registrationOptions } = options;
   const key = endpointKey(service, addr);
-  const registration = await keepRegistered(client, key, endpointValue(addr, metadata), registrationOptions);
-  return new Registered({ key, addr, registration });
+  const encode = (given: unknown): string => {
+    const value = endpointValue(addr, given);
+    checkMetadata(parseEndpoint(value)?.metadata, schema);
+    return value;
+  };
+  const registration = await keepRegistered(client, key, encode(metadata), registrationOptions);
+  return new Registered({ key, encode, registration });
+}
+
+/** Returns the schema's output. Throws a TypeError if the metadata does not match. */
+export function checkMetadata<M>(metadata: unknown, schema: StandardSchema<M> | undefined): M {
+  return schema === undefined ? (metadata as M) : validated(schema, metadata);
 }
 
 class Registered implements ServiceRegistration {
   readonly key: string;
-  private readonly addr: string;
+  private readonly encode: (metadata: unknown) => string;
   private readonly registration: Registration;
 
-  constructor(parts: { readonly key: string; readonly addr: string; readonly registration: Registration }) {
+  constructor(parts: {
+    readonly key: string;
+    readonly encode: Registered["encode"];
+    readonly registration: Registration;
+  }) {
     this.key = parts.key;
-    this.addr = parts.addr;
+    this.encode = parts.encode;
     this.registration = parts.registration;
   }
 
@@ -75,8 +92,8 @@ class Registered implements ServiceRegistration {
     return this.registration.signal;
   }
 
-  update(metadata: unknown): Promise<void> {
-    return this.registration.update(endpointValue(this.addr, metadata));
+  async update(metadata: unknown): Promise<void> {
+    await this.registration.update(this.encode(metadata));
   }
 
   close(): Promise<void> {
@@ -89,7 +106,7 @@ class Registered implements ServiceRegistration {
 }
 
 /** Returns the prefix of all keys of a service. */
-function servicePrefix(service: string): string {
+export function servicePrefix(service: string): string {
   return `${service}/`;
 }
 
@@ -104,7 +121,7 @@ function endpointValue(addr: string, metadata: unknown): string {
 }
 
 /** Returns undefined if the value is not an endpoint, since other applications may store keys under the same prefix. */
-function parseEndpoint(value: string): { readonly addr: string; readonly metadata: unknown } | undefined {
+export function parseEndpoint(value: string): { readonly addr: string; readonly metadata: unknown } | undefined {
   const record = parseRecord(value);
   const { Addr: addr, Metadata: metadata } = record;
   return typeof addr === "string" && addr !== "" ? { addr, metadata: metadata ?? undefined } : undefined;
@@ -121,13 +138,13 @@ function parseRecord(value: string): Readonly<Record<string, unknown>> {
 }
 
 /** One address of a service. */
-export interface ServiceEndpoint {
+export interface ServiceEndpoint<M = unknown> {
   /** The key of the registration. */
   readonly key: string;
   /** The registered address: `host:port`, or any other format that the service's clients understand. */
   readonly addr: string;
   /** The registered metadata, or undefined if there is none. */
-  readonly metadata: unknown;
+  readonly metadata: M;
 }
 
 /**

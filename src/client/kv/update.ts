@@ -20,6 +20,11 @@ import type { UpdateOptions } from "./read-write-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 
 export const attemptsMaxDefault = 100;
+/**
+ * An increment retries this many conflicts at once, with the value that its failed transaction returned. It is then ahead of the winner's
+ * next call, which must read first, so a few clients take turns. With a backoff, the winner would keep winning.
+ */
+const immediateRetriesMax = 60;
 
 /** The client's state that updates need. */
 export interface UpdateState {
@@ -39,7 +44,7 @@ interface Update<V> {
 
 /**
  * Waits for the client's earlier updates of the key, reads the key, and writes the result of `change` if the key is still unchanged. On
- * conflict, backs off and starts again. The `ttl` of an increment applies only to a key without a lease.
+ * conflict, starts again. The `ttl` of an increment applies only to a key without a lease.
  *
  * If the write's response is lost, the update fails with the outcome "unknown". Reading the key would not show whether the write was
  * applied, because another client may have written the same value.
@@ -84,10 +89,8 @@ export async function update<V>(
   const stop = linkSignals(closing, given.signal);
   let attempts = 1;
   try {
-    for (; ; attempts++) {
-      // Read the key on every attempt. A failed transaction does return the current value, but on a busy key that value is stale after the
-      // backoff.
-      const [current] = (await readRange(calls, rangeRequest(key, {}), safely(), called)).kvs;
+    for (let known: readonly (StoredKey | undefined)[] | undefined; ; attempts++) {
+      const [current] = known ?? (await readRange(calls, rangeRequest(key, {}), safely(), called)).kvs;
       const old = current === undefined ? undefined : decodeOld(current, codec);
       const rewrite = codec.startRewrite?.();
       rewrite?.read("", current?.value, old?.value);
@@ -99,7 +102,9 @@ export async function update<V>(
       if (attempt.succeeded) return toKeyValue(entryAfterPut(put, current, attempt.header.revision), codec);
       onConflict?.();
       if (attempts >= maxAttempts) throw conflict(attempt.current, attempts, called);
-      await sleep(Math.min(conflictBackoffMs(attempts), leftMs()), stop.signal);
+      // A failed transaction returns the current value, but on a busy key that value is stale after a backoff.
+      known = called === "increment" && attempts <= immediateRetriesMax ? [attempt.current] : undefined;
+      if (known === undefined) await sleep(Math.min(conflictBackoffMs(attempts), leftMs()), stop.signal);
       // Renew before the read, so that the renewal does not lengthen the time in which another write can come first.
       await expiry?.renewIfStale();
     }

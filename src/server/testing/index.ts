@@ -13,7 +13,16 @@ import { noFaults, ProxyFaults } from "./proxy.js";
 import type { TestServer, TestServerOptions } from "./types.js";
 
 export { startTcpProxy } from "./proxy.js";
-export type { Faults, Flow, TcpProxy, TestCertificates, TestMember, TestServer, TestServerOptions } from "./types.js";
+export type {
+  ApplyOptions,
+  Faults,
+  Flow,
+  TcpProxy,
+  TestCertificates,
+  TestMember,
+  TestServer,
+  TestServerOptions,
+} from "./types.js";
 
 /** Credentials of the root user. The password does not need to be secret in a test. */
 const rootLogin = { username: "root", password: "root" };
@@ -57,6 +66,7 @@ async function startLocal(options: TestServerOptions): Promise<TestServer> {
     client: (own = {}) => clients.make({ ...(auth === undefined ? {} : { auth }), ...own }),
     advanceTime: (ms, ...extra: unknown[]) =>
       isClosed ? Promise.reject(new Error("advanceTime: the server is closed")) : local.time.advance(ms, extra),
+    apply: (...args) => apply(server, args),
     reset: () => resetLocal(local, server),
     close: async () => {
       isClosed = true;
@@ -80,6 +90,12 @@ async function enableAuthentication(clients: Clients): Promise<void> {
   await client.auth.roles.add("root");
   await client.auth.users.grant("root", "root");
   await client.auth.enable();
+}
+
+async function apply(server: TestServer, args: Parameters<TestServer["apply"]>): Promise<void> {
+  const { applyFiles } = await import("./apply-files.js");
+  await using client = server.client();
+  await applyFiles(client, ...args);
 }
 
 async function resetLocal({ members, faults }: LocalServer, server: TestServer): Promise<void> {
@@ -126,6 +142,7 @@ async function useExistingServer(options: TestServerOptions, running: readonly s
           "advanceTime() cannot move the clock of an existing server: use startTestServer() without endpoint",
         ),
       ),
+    apply: (...args) => apply(server, args),
     reset: removeKeys,
     close: async () => {
       await clients.close();

@@ -58,6 +58,8 @@ export interface TestServer extends AsyncDisposable {
    * the cluster has no quorum, or if the `endpoint` option selected an existing server.
    */
   advanceTime(ms: number): Promise<void>;
+  /** Writes a configuration file or folder, or several merged ones, as `litectl apply` does. */
+  apply(files: string | URL | readonly (string | URL)[], options?: ApplyOptions): Promise<void>;
   /** Heals all faults, restarts stopped members, and removes keys, leases, alarms, and all users and roles except root. */
   reset(): Promise<void>;
   /** Closes the clients created with `client`, stops the members and deletes their directories. */
@@ -143,4 +145,16 @@ export interface TcpProxy extends AsyncDisposable {
   cutAfterReplies(bytes: number): Promise<void>;
   /** Resets all connections and stops listening. */
   stop(): Promise<void>;
+}
+
+/** Options of a test server's `apply`. They are the flags of `litectl apply` with the same names. */
+export interface ApplyOptions {
+  /** The prefix of the file's keys. Default: none. */
+  readonly prefix?: string | undefined;
+  /** Whether to delete the keys below the prefix that are not in the file, unless they have a lease. Default: false. */
+  readonly prune?: boolean | undefined;
+  /** Stores lists as Traefik reads them. */
+  readonly layout?: "traefik" | "traefik-unchecked" | undefined;
+  /** The number of levels below which values are stored as JSON. */
+  readonly depth?: number | undefined;
 }

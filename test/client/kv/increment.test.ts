@@ -167,7 +167,8 @@ onTargets({ name: "increment", timeout: 120_000 }, (target) => {
     const call = proxied.increment("contended", 1, { timeoutMs: waitedOutMs });
     await expect(call).rejects.toMatchObject({
       code: "TimedOut",
-      outcome: "not-applied",
+      // The retry is a write, which is sent at once.
+      outcome: "unknown",
       message: expect.stringContaining("after 1 conflict with other writers"),
     });
     proxy.flow({ replies: "pass" });

@@ -29,7 +29,7 @@ it("uses the transport that this test run selects", async () => {
 
 it.each([
   [undefined, `(${process.argv[1]?.split("/").at(-1)})`],
-  ["billing é\n", "(billing ??)"],
+  ["billing é\n", "(billing %c3%a9%0a)"],
 ])("sends the name %j in its user agent", async (name, expected) => {
   await using stub = await startGrpcStub();
   await using client = createClient({ endpoints: stub.endpoint, name });

@@ -1,0 +1,2 @@
+perMinute: 3
+digestSeconds: 3600

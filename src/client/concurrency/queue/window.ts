@@ -1,0 +1,111 @@
+/**
+ * A worker's view of the oldest available jobs. It reads the queue one page at a time, and follows the changes with one watch, so that
+ * neither its memory nor the cost of a claim depends on the length of the queue. The view may lag: only a claim's transaction decides.
+ */
+import { onAbort } from "../../../base/async/abort.js";
+import { type Bytes, isHistoryGone, type WatchEvent } from "../../index.js";
+import type { WaitScope } from "../wait-scope.js";
+import { positionLength, type QueueStore, type Ticket } from "./store.js";
+
+/** etcd counts all later keys for each page, so a page must be large enough to make that cheap per job. */
+const pageKeys = 2_000;
+
+export class Window {
+  private readonly store: QueueStore;
+  /** Sorted. Has every available job before `end`, as of `revision`. */
+  private available: Ticket[] = [];
+  /** The position at which the next page begins. Undefined once the view covers the whole queue. */
+  private end: string | undefined;
+  private revision = 0n;
+  /** Jobs that a worker of this view is about to claim. */
+  private readonly reserved = new Set<Ticket>();
+  private readonly idle: (() => void)[] = [];
+
+  constructor(store: QueueStore) {
+    this.store = store;
+  }
+
+  /** Keeps the view current until `scope` aborts. Always rejects. */
+  async follow(scope: WaitScope): Promise<never> {
+    const { kv, index } = this.store;
+    onAbort(scope.signal, () => this.idle.splice(0).forEach((wake) => wake()));
+    for (;;) {
+      try {
+        [this.available, this.end, this.revision] = [[], "", 0n];
+        await this.fill(scope);
+        const options = { from: this.revision + 1n, signal: scope.signal, timeoutMs: Number.POSITIVE_INFINITY };
+        for await (const { events, revision } of kv.watch({ prefix: index }, options)) {
+          for (const event of events) this.apply(event);
+          this.revision = revision;
+          await this.fill(scope);
+        }
+      } catch (error) {
+        if (!isHistoryGone(error)) throw error;
+      }
+    }
+  }
+
+  /**
+   * Waits for an available job, and reserves it. Returns it with the next ones, up to `count`, or nothing if `signal` has aborted. The caller
+   * must pass the result to `finish`.
+   */
+  async take(count: number, signal: AbortSignal): Promise<readonly Ticket[]> {
+    while (!signal.aborted) {
+      const tickets = this.available.slice(0, this.reserved.size + count).filter((one) => !this.reserved.has(one));
+      if (tickets[0] !== undefined) {
+        this.reserved.add(tickets[0]);
+        if (this.available.length > this.reserved.size) this.idle.shift()?.();
+        return tickets.slice(0, count);
+      }
+      await new Promise<void>((resolve) => this.idle.push(resolve));
+    }
+    return [];
+  }
+
+  /** Ends the reservation. `taken` are the jobs that a claim has found or made unavailable at `revision`. */
+  finish([first = ""]: readonly Ticket[], taken: readonly Ticket[], revision: bigint): void {
+    if (this.revision < revision) for (const ticket of taken) this.set(ticket, false);
+    this.reserved.delete(first);
+    this.idle.shift()?.();
+  }
+
+  private apply(event: WatchEvent<Bytes>): void {
+    const entry = this.store.parse(event.type === "put" ? event.kv.key : event.key);
+    if (entry === undefined) return;
+    // A transaction that ends a job deletes the claim first.
+    if (entry.isClaim) this.set(entry.ticket, event.type === "delete");
+    else if (event.type === "delete" || event.created) this.set(entry.ticket, event.type === "put");
+  }
+
+  private set(ticket: Ticket, isAvailable: boolean): void {
+    const { available } = this;
+    if (this.end !== undefined && ticket >= this.end) return;
+    let [low, high] = [0, available.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((available[middle] ?? "") < ticket) low = middle + 1;
+      else high = middle;
+    }
+    available.splice(low, available[low] === ticket ? 1 : 0, ...(isAvailable ? [ticket] : []));
+    if (available.length > 2 * pageKeys) this.end = available.splice(pageKeys)[0]?.slice(0, positionLength);
+  }
+
+  /** Reads further pages if few jobs are left, at the revision that the watch has reached. */
+  private async fill(scope: WaitScope): Promise<void> {
+    const { kv, index } = this.store;
+    while (this.end !== undefined && this.available.length < pageKeys / 2) {
+      const range = { from: index + this.end, to: `${index.slice(0, -1)}0` };
+      const options = { revision: this.revision, limit: pageKeys, keysOnly: true };
+      const { kvs, more, header } = await scope.callWithRetry((call) => kv.list(range, { ...call, ...options }));
+      this.revision ||= header.revision;
+      const entries = kvs.flatMap(({ key }) => this.store.parse(key) ?? []);
+      // The next page repeats the last position, whose two keys this page may have split.
+      const next = more ? entries.at(-1)?.ticket.slice(0, positionLength) : undefined;
+      if (more && (next ?? "") <= this.end) throw new Error(`${index} has too many keys that are no jobs`);
+      this.end = next;
+      const claimed = new Set(entries.flatMap(({ ticket, isClaim }) => (isClaim ? [ticket] : [])));
+      for (const { ticket } of entries) this.set(ticket, !claimed.has(ticket));
+    }
+    if (this.available.length > 0) this.idle.shift()?.();
+  }
+}

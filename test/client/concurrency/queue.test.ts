@@ -1,0 +1,257 @@
+/** The work queue, and `runWhileLeading`. */
+import { expect, it, onTestFinished } from "vitest";
+import { z } from "zod";
+import { mapConcurrently } from "../../../src/base/async/map-concurrently.js";
+import { aborted } from "../../../src/base/signals.js";
+import {
+  createQueue,
+  type Job,
+  leader,
+  type Queue,
+  runWhileLeading,
+  type WorkOptions,
+} from "../../../src/client/concurrency/index.js";
+import { cmp, createClient, op, utf8 } from "../../../src/client/index.js";
+import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import { type Fixture, onTargets } from "./on-targets.js";
+
+const soon = { timeout: 20_000, interval: 20 };
+const numbers = (count: number) => Array.from({ length: count }, (_, at) => at);
+const fail = (message: string): never => {
+  throw new Error(message);
+};
+
+/** Runs workers until `stop` or the end of the test. */
+function start<T>(queue: Pick<Queue<T>, "work">, handler: (job: Job<T>) => unknown, options: WorkOptions = {}) {
+  const stopping = new AbortController();
+  const errors: Error[] = [];
+  const running = queue.work(handler, { signal: stopping.signal, onError: (error) => errors.push(error), ...options });
+  const stop = () => (stopping.abort(), running);
+  onTestFinished(stop);
+  return { errors, stop };
+}
+
+const drained = (queue: Pick<Queue<unknown>, "size">, dead = 0) =>
+  expect.poll(() => queue.size(), soon).toEqual({ pending: 0, dead });
+
+async function behindProxy({ server }: Fixture) {
+  const proxy = await startTcpProxy(server.endpoint);
+  const client = createClient({ endpoints: proxy.endpoint });
+  onTestFinished(() => client.close().then(() => proxy.stop()));
+  return { proxy, client };
+}
+
+async function revokeClaims({ client }: Fixture, name: string) {
+  for (const { lease } of (await client.list({ prefix: `${name}/queue/` })).kvs)
+    if (lease) await client.leases.revoke(lease);
+}
+
+onTargets("queue", (fixture) => {
+  it("delivers in order of arrival, across producers and calls that are not awaited", async () => {
+    const name = fixture.name();
+    const [one, other] = [createQueue(fixture.client, name), createQueue(fixture.client, name)];
+    for (const at of numbers(10)) await (at % 2 === 0 ? one : other).add(at, { id: `${9 - at}/job/\n` });
+    await Promise.all(numbers(30).map((at) => one.add(10 + at)));
+    const seen: unknown[] = [];
+    start(other, ({ data }) => seen.push(data));
+    await drained(one);
+    await one.add(40);
+    await expect.poll(() => seen, soon).toEqual(numbers(41));
+  });
+
+  it("gives each job of a long queue to one of many workers", async () => {
+    const queue = createQueue<number>(fixture.client.namespace(`${fixture.name()}/`), "q");
+    await mapConcurrently(numbers(2_100), (at) => queue.add(at));
+    const seen: number[] = [];
+    const workers = numbers(3).map(() => start(queue, ({ data }) => seen.push(data), { concurrency: 20 }));
+    await expect.poll(() => seen.length, { timeout: 60_000 }).toBe(2_100);
+    await drained(queue);
+    expect([seen.toSorted((a, b) => a - b), workers.flatMap(({ errors }) => errors)]).toEqual([numbers(2_100), []]);
+  }, 90_000);
+
+  it("adds an ID once, also after its job was completed, and only if its conditions hold", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { codec: utf8 });
+    expect([await queue.add("first", { id: "a" }), await queue.add("second", { id: "a" })]).toEqual(
+      [false, true].map((isDuplicate) => ({ id: "a", isDuplicate })),
+    );
+    const seen: string[] = [];
+    start(queue, ({ data }) => seen.push(data));
+    await drained(queue);
+    expect(await queue.add("third", { id: "a" })).toMatchObject({ isDuplicate: true });
+    await expect(queue.add("fourth", { if: [cmp.exists("missing")] })).rejects.toMatchObject({ code: "Conflict" });
+    expect([seen, await queue.size()]).toEqual([["first"], { pending: 0, dead: 0 }]);
+  });
+
+  it("retries after a delay without blocking other jobs, and lists, retries and discards dead jobs", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { maxAttempts: 2, retryDelaySeconds: 2 });
+    for (const id of ["a", "b", "fine"]) await queue.add(id, { id });
+    const seen: [string, number][] = [];
+    const worker = start(
+      queue,
+      ({ id, attempt }) => seen.push([`${id} ${attempt}`, performance.now()]) && (id === "fine" || fail(`no ${id}`)),
+    );
+    await drained(queue, 2);
+    await worker.stop();
+    expect(seen.slice(0, 3).map(([text]) => text)).toEqual(["a 1", "b 1", "fine 1"]);
+    expect((seen[3]?.[1] ?? 0) - (seen[0]?.[1] ?? 0)).toBeGreaterThan(1_900);
+    const dead = [];
+    for await (const job of queue.dead()) dead.push({ ...job });
+    expect(dead).toEqual(["a", "b"].map((id) => ({ id, data: id, attempts: 2, error: `no ${id}` })));
+    expect([
+      await queue.retry("a"),
+      await queue.retry("a"),
+      await queue.discard("b"),
+      await queue.discard("a"),
+    ]).toEqual([true, false, true, false]);
+    start(queue, ({ id, attempt }) => seen.push([`${id} ${attempt}`, 0]));
+    await drained(queue);
+    expect(seen.slice(5)).toEqual([["a 1", 0]]);
+  });
+
+  it("delivers a job again if its worker's lease ends, and refuses the first worker's completion", async () => {
+    const name = fixture.name();
+    const queue = createQueue(fixture.client, name);
+    await queue.add(1);
+    let resume: (() => void) | undefined;
+    const slow = start(queue, async (job) => {
+      await new Promise<void>((resolve) => (resume = resolve));
+      await job.complete({ then: [op.put(`${name} slow`, "")] });
+    });
+    await expect.poll(() => resume, soon).toBeDefined();
+    await revokeClaims(fixture, name);
+    start(queue, (job) => job.complete({ then: [op.put(`${name} attempt ${job.attempt}`, "")] }));
+    await drained(queue);
+    resume?.();
+    await expect.poll(() => slow.errors[0]?.cause, soon).toMatchObject({ code: "LockLost" });
+    expect((await fixture.client.list({ prefix: `${name} ` })).kvs.map(({ key }) => key)).toEqual([
+      `${name} attempt 2`,
+    ]);
+  });
+
+  it("declares a job dead whose last worker died, and does not count a stop", async () => {
+    const name = fixture.name();
+    const queue = createQueue(fixture.client, name, { maxAttempts: 1 });
+    await queue.add(1);
+    const attempts: number[] = [];
+    const hang = async ({ attempt, signal }: Job<unknown>) => (
+      attempts.push(attempt), await aborted(signal), signal.throwIfAborted()
+    );
+    for (const round of [1, 2, 3]) {
+      const worker = start(queue, hang);
+      await expect.poll(() => attempts.length, soon).toBe(round);
+      if (round === 3) await revokeClaims(fixture, name);
+      await worker.stop();
+    }
+    start(queue, hang);
+    await drained(queue, 1);
+    expect(attempts).toEqual([1, 1, 1]);
+  });
+
+  it("does not complete a job whose handler ignores a false condition, or whose data is invalid", async () => {
+    const name = fixture.name();
+    const queue = createQueue(fixture.client, name, { schema: z.object({ n: z.number().default(7) }), maxAttempts: 1 });
+    await expect(queue.add({ n: "x" } as never)).rejects.toThrow("does not match the schema");
+    await createQueue(fixture.client, name).add({ n: "x" });
+    await queue.add({});
+    const seen: number[] = [];
+    const { errors } = start(
+      queue,
+      (job) => seen.push(job.data.n) && job.complete({ if: [cmp.exists("missing")], then: [] }).catch(() => {}),
+    );
+    await drained(queue, 2);
+    expect([seen, errors.map(String)]).toEqual([
+      [7],
+      [expect.stringContaining("does not match"), expect.stringContaining("is false")],
+    ]);
+  });
+
+  it("completes once if the response is lost", async () => {
+    const name = fixture.name();
+    const { proxy, client } = await behindProxy(fixture);
+    const [queue, direct] = [createQueue(client, name), createQueue(fixture.client, name)];
+    const losingResponse = async <T>(call: () => Promise<T>, isApplied: () => Promise<unknown>) => {
+      proxy.flow({ replies: "hold" });
+      const result = call();
+      await expect.poll(isApplied, soon).toBeTruthy();
+      proxy.cut();
+      proxy.flow({ replies: "pass" });
+      return await result;
+    };
+    const results: unknown[] = [];
+    const { errors } = start(queue, async (job) => {
+      const complete = () => job.complete({ then: [op.put(`${name} ${String(job.data)}`, "")] });
+      results.push(
+        await (job.data === "first"
+          ? complete()
+          : losingResponse(complete, () => fixture.client.get(`${name} second`))),
+      );
+    });
+    for (const data of ["first", "second"]) await direct.add(data);
+    await expect.poll(() => results.length, soon).toBe(2);
+    expect([errors, (await fixture.client.get(`${name} second`))?.version]).toEqual([[], 1]);
+  });
+
+  it("stops when its client closes, and refuses wrong options", async () => {
+    const { client } = await behindProxy(fixture);
+    const queue = createQueue(client, fixture.name());
+    const running = queue.work(() => {});
+    await queue.add(1);
+    await drained(queue);
+    await expect(queue.work(() => {}, { concurrency: 0 })).rejects.toThrow("concurrency must be");
+    expect(() => createQueue(client, "q", { retryDelaySeconds: 0.5 })).toThrow("whole number");
+    await expect(queue.add(1, { id: "" })).rejects.toThrow("not empty");
+    await client.close();
+    await running;
+  });
+
+  it("runWhileLeading hands over only after the work has ended, and campaigns again after a loss or an error", async () => {
+    const name = fixture.name();
+    const [log, stops]: [string[], AbortController[]] = [[], []];
+    const run = (value: string, work: Parameters<typeof runWhileLeading>[2]) => {
+      const stop = new AbortController();
+      stops.push(stop);
+      return runWhileLeading(fixture.client, name, work, {
+        value,
+        signal: stop.signal,
+        onError: ({ message }) => log.push(message),
+      });
+    };
+    const first = run("a", async (_, signal) => {
+      log.push("a leads");
+      await aborted(signal);
+      log.push(`a ends under ${(await leader(fixture.client, name))?.value}`);
+    });
+    await expect.poll(() => log, soon).toEqual(["a leads"]);
+    const tokens: bigint[] = [];
+    const second = run("b", ({ fencingToken }) => tokens.push(fencingToken) === 1 && fail("b failed"));
+    stops[0]?.abort();
+    await first;
+    await expect.poll(() => tokens.length, soon).toBe(2);
+    expect(await leader(fixture.client, name)).toMatchObject({ value: "b", createRevision: tokens[1] });
+    await fixture.client.delete({ prefix: `${name}/` });
+    await expect.poll(() => tokens.length, soon).toBe(3);
+    stops[1]?.abort();
+    await second;
+    expect([log, await leader(fixture.client, name)]).toEqual([["a leads", "a ends under a", "b failed"], undefined]);
+  });
+
+  it("runWhileLeading aborts the work before a cut-off leader's lease expires", async () => {
+    const name = fixture.name();
+    const { proxy, client } = await behindProxy(fixture);
+    const [log, stop] = [[] as string[], new AbortController()];
+    const work = (who: string) => async (_: unknown, signal: AbortSignal) => {
+      log.push(`${who} leads`);
+      await aborted(signal);
+      log.push(`${who} ends`);
+    };
+    const running = [runWhileLeading(client, name, work("a"), { ttl: 3, signal: stop.signal })];
+    await expect.poll(() => log.length, soon).toBe(1);
+    running.push(runWhileLeading(fixture.client, name, work("b"), { signal: stop.signal }));
+    proxy.flow({ requests: "hold", replies: "hold" });
+    await expect.poll(() => log, soon).toEqual(["a leads", "a ends", "b leads"]);
+    proxy.flow({ requests: "pass", replies: "pass" });
+    await expect.poll(() => fixture.client.count({ prefix: `${name}/` }), soon).toBe(2);
+    stop.abort();
+    await Promise.all(running);
+  });
+});
