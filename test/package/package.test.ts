@@ -125,7 +125,7 @@ describe("the tarball", () => {
     const read =
       /^(?:docs\/(?:api\/.*|(?:guides|reference|start)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
     const copied =
-      /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|(?:package|oclif\.manifest)\.json)$/;
+      /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts|yaml))|proto\/.*\.proto|(?:package|oclif\.manifest)\.json)$/;
     const expected = [started, built, read, copied];
     expect(files.filter((file) => !expected.some((pattern) => pattern.test(file)))).toEqual([]);
     for (const needed of [

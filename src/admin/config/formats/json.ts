@@ -1,5 +1,6 @@
 /** Reads and writes nested JSON. The reader also accepts comments and trailing commas. */
 import { parse, type ValueNode } from "@humanwhocodes/momoa";
+import { isError } from "../../../base/error-values.js";
 import { base64Name, type ConfigDocument, type DocumentNode } from "../document.js";
 import { type ConfigEntry, ConfigError, limits, nameText, toName, tooDeep } from "../entries.js";
 import { cannotHold, type ExportMap, type ExportValue, JsonNumber } from "../key-tree.js";
@@ -46,7 +47,7 @@ function parseJson(text: string): ValueNode {
     return parse(text, { mode: "jsonc", allowTrailingCommas: true }).body;
   } catch (error) {
     if (error instanceof RangeError) checkParserStack(text);
-    if (!(error instanceof Error && "line" in error && "column" in error)) throw error;
+    if (!(isError(error) && "line" in error && "column" in error)) throw error;
     // The parser's message may quote a value.
     const problem = error.message.includes("end of input") ? "the file ends too early" : "unexpected text";
     throw new ConfigError(Number(error.line), `invalid JSON: ${problem} at column ${Number(error.column)}`);
