@@ -16,6 +16,8 @@ export interface FakeMember {
   learner: boolean;
   /** Whether the member accepts connections. */
   up: boolean;
+  /** If set, every request times out, although the connection stays open. The function advances the test's clock. */
+  freeze?: (() => void) | undefined;
   /** Response delay. */
   delayMs: number;
   /** Whether response headers include the leader's ID. */
@@ -105,6 +107,9 @@ export class FakeCluster implements Transport {
     else member.calls.push(name);
     if (member.delayMs > 0) await new Promise((resolve) => setTimeout(resolve, member.delayMs));
     if (!member.up) throw new TransportError("connection reset", { grpcStatus: Code.UNAVAILABLE, sent: true });
+    member.freeze?.();
+    if (member.freeze)
+      throw new TransportError("Deadline exceeded", { grpcStatus: Code.DEADLINE_EXCEEDED, sent: true });
     const failure = name === "Status" ? undefined : member.failures.shift();
     if (failure !== undefined) throw failure;
     return method.decode(this.encoded(name, member));

@@ -17,16 +17,24 @@ import { readFileText } from "./file-text.js";
 import type { Planner } from "./plan.js";
 import type { ConfigSource } from "./read-file.js";
 
+const objectKeywords = "properties required additionalProperties patternProperties allOf anyOf oneOf if $ref".split(
+  " ",
+);
+
 /** Compiles a schema of draft 7, 2019-09 or 2020-12. Throws OperationError. */
 export async function loadSchema({ name, chunks }: ConfigSource): Promise<StandardSchema<unknown>> {
   try {
-    const schema = JSON.parse(await readFileText("json", chunks())) as AnySchemaObject;
+    const schema = Object(JSON.parse(await readFileText("json", chunks()), withDiscriminator)) as AnySchemaObject;
+    if (!objectKeywords.some((keyword) => keyword in schema))
+      throw new Error(`it would accept any keys, because it has none of ${objectKeywords.join(", ")}`);
     const draft = String(schema.$schema);
     const Validator = draft.includes("draft-07") ? Ajv : draft.includes("2019-09") ? Ajv2019 : Ajv2020;
     // As the standard says, unknown keywords and formats are annotations. Defaults are filled in, so that a blank key that hides one is found.
     const ajv = new Validator({
       strict: false,
       strictNumbers: true,
+      multipleOfPrecision: 9,
+      discriminator: true,
       allErrors: true,
       useDefaults: true,
       logger: false,
@@ -42,6 +50,20 @@ export async function loadSchema({ name, chunks }: ConfigSource): Promise<Standa
   }
 }
 
+/** Names the field that selects an alternative of a union. The issues of the other alternatives would otherwise change the values' types. */
+function withDiscriminator(_: string, node: AnySchemaObject | null): unknown {
+  const { oneOf, anyOf, ...others } = node ?? {};
+  const options: unknown = oneOf && anyOf ? undefined : (oneOf ?? anyOf);
+  if (!Array.isArray(options)) return node;
+  const tagOf = (option: AnySchemaObject, name: string): unknown =>
+    option["type"] === "object" && option["required"]?.includes(name) && option["properties"]?.[name]?.const;
+  const propertyName = Object.keys(options[0]?.properties ?? {}).find((name) => {
+    const tags = options.map((option) => tagOf(option, name));
+    return tags.every((tag) => typeof tag === "string") && new Set(tags).size === tags.length;
+  });
+  return propertyName ? { ...others, type: "object", oneOf: options, discriminator: { propertyName } } : node;
+}
+
 /** Hides the readings that JSON lacks, bytes and dates, which would pass for objects. It is lazy, because the typing observes each access. */
 function asJson(value: unknown): unknown {
   if (value instanceof Uint8Array || value instanceof Date) return Symbol("not JSON");
@@ -55,16 +77,19 @@ function toIssue({ instancePath, params, message = "is invalid" }: ErrorObject):
     .split("/")
     .slice(1)
     .map((step) => step.replaceAll("~1", "/").replaceAll("~0", "~"));
-  const { missingProperty, additionalProperty, allowedValues } = params as Readonly<Record<string, string | undefined>>;
+  const { missingProperty, additionalProperty, allowedValues, tag } = params as Readonly<
+    Record<string, string | undefined>
+  >;
   if (missingProperty !== undefined) return { path: [...path, missingProperty], message: "is missing" };
   if (additionalProperty !== undefined) return { path: [...path, additionalProperty], message: "is not in the schema" };
+  if (tag !== undefined) return { path: [...path, tag], message: "selects none of the alternatives" };
   return { path, message: allowedValues === undefined ? message : `${message}: ${JSON.stringify(allowedValues)}` };
 }
 
 /** Throws OperationError unless the keys below the prefix match the schema once the plan is written. Propagates RPC errors. */
 export async function checkPlan(
   cluster: ClusterCalls,
-  { steps, revision }: Planner,
+  { steps, revision }: Pick<Planner, "steps" | "revision">,
   { prefix, schema }: { readonly prefix: Uint8Array; readonly schema: StandardSchema<unknown> },
 ): Promise<void> {
   const values = new Map<KeyText, Uint8Array>();

@@ -165,7 +165,10 @@ class PrintedWatch {
   /** The store's revision when the watch was created. Events with a higher revision are live rather than replayed from history. */
   beganAt = 0n;
   private readonly print: EventPrinter;
-  private readonly watch: RawWatch;
+  private watch: RawWatch;
+  private readonly coalesces: boolean;
+  /** Whether the watch was started again, because the changes that it needed were compacted. */
+  private hasSkipped = false;
   private readonly command: WatchCommand | undefined;
   /** Why the server canceled the watch. */
   reason = "";
@@ -178,7 +181,12 @@ class PrintedWatch {
     this.session = session;
     this.order = order;
     this.print = print;
-    this.watch = session.raw.watch(order.request, { ...noDeadline, requireLeader: true });
+    this.coalesces = mode.coalesce;
+    this.watch = this.open(order.request.startRevision);
+  }
+
+  private open(startRevision: bigint): RawWatch {
+    return this.session.raw.watch({ ...this.order.request, startRevision }, { ...noDeadline, requireLeader: true });
   }
 
   requestProgress(): void {
@@ -188,24 +196,30 @@ class PrintedWatch {
 
   /** Prints responses until the server cancels the watch. */
   async run(): Promise<void> {
-    await Promise.race([this.read(), ...(this.command ? [this.command.failure] : [])]);
+    while (await Promise.race([this.read(), ...(this.command ? [this.command.failure] : [])])) {
+      await writeError("some changes are not shown, because they were compacted");
+      [this.watch, this.hasSkipped] = [this.open(0n), true];
+    }
     await this.command?.drained();
   }
 
-  private async read(): Promise<void> {
+  /** Resolves with true if the watch should start again. A coalesced command needs no history. */
+  private async read(): Promise<boolean> {
     for await (const response of this.watch) {
+      if (response.compactRevision !== 0n && this.coalesces) return true;
       if (response.canceled) await this.onCanceled(response);
       else if (response.events.length > 0) await this.onEvents(response);
       else if (response.created) await this.created(response);
       else await this.onProgress(response);
     }
+    return false;
   }
 
   private async created({ header }: WatchResponse): Promise<void> {
     this.isCreated = true;
     this.beganAt = header?.revision ?? 0n;
     if (this.pendingProgress > 0) this.watch.requestProgress();
-    await this.command?.onStart(this.beganAt);
+    await this.command?.onStart(this.beganAt, this.hasSkipped);
   }
 
   private async onEvents(response: WatchResponse): Promise<void> {

@@ -1,6 +1,8 @@
 /** Runs the command of `watch -- CMD`. */
+
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { errorCode } from "../../base/error-values.js";
 import { goQuote } from "../../base/go/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { ExitCode, quietFailure } from "../failure.js";
@@ -28,8 +30,8 @@ export class WatchCommand {
   }
 
   /** Called once the watch exists, so that the command misses no change. */
-  async onStart(revision: bigint): Promise<void> {
-    if (this.mode["run-at-start"]) await this.request({ ETCD_WATCH_REVISION: String(revision) });
+  async onStart(revision: bigint, hasMissedChanges: boolean): Promise<void> {
+    if (hasMissedChanges || this.mode["run-at-start"]) await this.request({ ETCD_WATCH_REVISION: String(revision) });
   }
 
   /** Throws Failure (exit code 1) if the command fails. */
@@ -60,7 +62,11 @@ export class WatchCommand {
   }
 
   private async run(variables: Variables): Promise<void> {
-    const ending = await runCommand(this.command, { ...exactEnvironment(), ...variables });
+    const ending = await runCommand(this.command, { ...exactEnvironment(), ...variables }).catch((error: unknown) => {
+      if (errorCode(error) !== "E2BIG") throw error;
+      const value = `the value of ${variables["ETCD_WATCH_KEY"]}`;
+      return { kind: "failed", text: `${value} is too large for the environment: use --coalesce` } as const;
+    });
     if (ending.kind === "success") return;
     await writeError(`command [${this.command.map((word) => goQuote(word)).join(" ")}] error (${ending.text})`);
     if (!this.mode["keep-going"] || ending.kind === "notStarted") throw quietFailure(ExitCode.Error);

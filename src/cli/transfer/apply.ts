@@ -65,6 +65,8 @@ export async function applyConfig(session: Session, options: ApplyOptions): Prom
   const description =
     steps.length === 1 && counts.deleted === 0 ? "Apply this change" : `Apply these changes${deletions}`;
   await requireConfirmation({ description, isConfirmed: !options.asks });
+  // The transactions guard only the keys that they write, and the others may have changed during the prompt.
+  if (options.asks) await check?.({ steps, revision: 0n });
   const { transactions, last: revision, undo } = await write(session, planner, { division, prefix: options.prefix });
   const result = (): string => `${resultText(steps.length, revision)}${undoText(undo)}\n`;
   await printReport(session, [{ text: result, data: { ...data, transactions, revision, undo } }]);
@@ -75,11 +77,12 @@ async function loadSchemaCheck(
   session: Session,
   path: string,
   prefix: Uint8Array,
-): Promise<(planner: Planner) => Promise<void>> {
+): Promise<(plan: Pick<Planner, "steps" | "revision">) => Promise<void>> {
   const { checkPlan, loadSchema } = await import("../../admin/config/schema-check.js");
-  await using file = await openInput(path, "json", limits.bytes);
+  await using file = await openInput(path, undefined, limits.bytes);
+  if (file.format === "dir") throw new Failure(ExitCode.InvalidInput, `--schema needs a file, but ${path} is a folder`);
   const schema = await loadSchema(file);
-  return (planner) => checkPlan(session, planner, { prefix, schema });
+  return (plan) => checkPlan(session, plan, { prefix, schema });
 }
 
 /** Compares the configuration with the cluster, and prints each change. */

@@ -137,7 +137,7 @@ function replaced(node: Node, output: unknown): readonly Node[] {
   return node.readings.length > 1 && used !== undefined && !isDeepStrictEqual(used, output) ? [node] : [];
 }
 
-/** Reports each stored value that was read as absent, null or bytes, and for which the schema has put something else, such as a default. */
+/** Reports each stored value that was read as absent, null, a date or bytes, and for which the schema has put a default or the like. */
 function findDefaults(node: Node, output: unknown, path: readonly string[]): readonly SchemaIssue[] {
   if (output === undefined) return [];
   if (!isScalar(node))
@@ -146,7 +146,9 @@ function findDefaults(node: Node, output: unknown, path: readonly string[]): rea
   if (node.at === 0) return [];
   if (used === undefined || (used === null && output !== null))
     return [{ path, message: "the key is blank: give it a value, or delete it to get the default" }];
-  return isBytes(used) && !isBytes(output) ? [{ path, message: "invalid value" }] : [];
+  // An object schema whose fields are all optional accepts a date.
+  const isLostDate = used instanceof Date && Object.getPrototypeOf(Object.getPrototypeOf(output ?? 0) ?? {}) === null;
+  return isLostDate || (isBytes(used) && !isBytes(output)) ? [{ path, message: "invalid value" }] : [];
 }
 
 function isBytes(value: unknown): boolean {

@@ -157,6 +157,7 @@ export class ClientContext {
   policyFor(methodInfo: MethodFacts): Preference["policy"] {
     const nearest = this.settings.routing === "nearest" && methodInfo.kind === "read";
     if (nearest || this.statusProbe.hasLearners) this.probePeriodically();
+    if (this.endpoints.needsProbe) this.probeInBackground(leaderSearchPauseMs);
     if (nearest) return "nearest";
     // Serializable reads stick to one member while it is healthy, so that they are monotonic.
     return isLocalRead(methodInfo) && this.settings.routing !== "spread" ? "same" : "round-robin";
@@ -216,7 +217,8 @@ export class ClientContext {
 
   /** Marks the endpoint as failed, so that other endpoints are preferred for a while. */
   markFailed(endpoint: Endpoint, cause: Error): void {
-    endpoint.failure = { atMs: this.settings.clock.now(), cause };
+    const isSilence = cause instanceof TransportError && cause.sent && cause.grpcStatus === Code.DEADLINE_EXCEEDED;
+    endpoint.failure = { atMs: this.settings.clock.now(), cause, isSilence };
     endpoint.verified = false;
     this.leader.lose(endpoint.memberId);
   }

@@ -220,10 +220,13 @@ export class StatusProbe {
   /** Records a failed Status request. An error returned by a server counts as a response without a cluster ID. */
   private learnFailure(endpoint: Endpoint, failure: unknown): void {
     if (this.parts.closing.aborted || !(failure instanceof TransportError)) return;
-    if (statusName(failure.message) !== undefined) endpoint.verified = true;
-    // Keep an earlier failure, which is more informative than a timeout.
-    else if (endpoint.failure === undefined || failure.grpcStatus !== Code.DEADLINE_EXCEEDED)
+    if (statusName(failure.message) !== undefined) {
+      endpoint.verified = true;
+      if (endpoint.failure?.isSilence) endpoint.failure = undefined;
+    } else if (endpoint.failure === undefined || failure.grpcStatus !== Code.DEADLINE_EXCEEDED) {
+      // An earlier failure is more informative than a timeout.
       endpoint.failure = { atMs: this.parts.settings.clock.now(), cause: failure };
+    }
   }
 
   private recordRtt(endpoint: Endpoint, rttMs: number): void {

@@ -149,6 +149,11 @@ export class Endpoints {
     return best;
   }
 
+  /** Whether an endpoint that stopped responding should be asked whether it is back. */
+  get needsProbe(): boolean {
+    return this.list.some(({ failure }) => failure?.isSilence === true && !this.isRecent(failure.atMs));
+  }
+
   findByMemberId(memberId: bigint): Endpoint | undefined {
     return this.list.find((endpoint) => endpoint.memberId === memberId && !this.isForeign(endpoint));
   }
@@ -267,7 +272,7 @@ export class Endpoints {
 
   private rank(endpoint: Endpoint, avoid: ReadonlySet<Endpoint> | undefined): number {
     const { failure, lateAtMs, learner } = endpoint;
-    const failed = this.isRecent(failure?.atMs) || this.isRecent(lateAtMs);
+    const failed = failure?.isSilence === true || this.isRecent(failure?.atMs) || this.isRecent(lateAtMs);
     return (avoid?.has(endpoint) === true ? 4 : 0) + (learner ? 2 : 0) + (failed ? 1 : 0);
   }
 
@@ -334,6 +339,8 @@ export interface ResumableStream {
 interface Failure {
   readonly atMs: number;
   readonly cause: Error;
+  /** A request got no response. Trying again would cost another call its whole timeout, so the endpoint must first answer a probe. */
+  readonly isSilence?: boolean;
 }
 
 /** Maximum number of member ids remembered per endpoint. */

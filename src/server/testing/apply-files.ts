@@ -24,6 +24,7 @@ export async function applyFiles(
   if (endsInName(name)) throw new TypeError('the prefix must end in a separator, such as { prefix: "/config/" }');
   const [prefix, reading] = [Buffer.from(name), { ...parseReadOptions({ layout, depth: String(depth) }), prunes }];
   const { entries } = await readConfig(await Promise.all([files].flat().map(openSource)), prefix, reading);
+  if (prunes && entries.length === 0) throw new Error("there are no keys to apply, so prune would delete every key");
   const cluster = { client, deadline: () => ({ timeoutMs: 30_000 }), longDeadline: () => ({ timeoutMs: 30_000 }) };
   const planner = new Planner(cluster, entries, { prefix, prunes, isTraefik: reading.isTraefik });
   for await (const _ of planner.run());

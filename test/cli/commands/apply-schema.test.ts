@@ -26,6 +26,13 @@ const schema = z.strictObject({
   admin: z.email().optional(),
   db: z.object({ port: z.number().optional() }).optional(),
   hosts: z.array(z.string()).optional(),
+  price: z.number().multipleOf(0.01).optional(),
+  store: z
+    .discriminatedUnion("kind", [
+      z.object({ kind: z.literal("sql"), id: z.string(), port: z.int() }),
+      z.object({ kind: z.literal("2"), id: z.int(), port: z.string() }),
+    ])
+    .optional(),
   routes: z.object({ "/api/v1": z.number() }).optional(),
 });
 const jsonSchema = (target = "draft-2020-12") => JSON.stringify(z.toJSONSchema(schema, { io: "input", target }));
@@ -36,6 +43,10 @@ onServers((server) => {
 
   it.each([
     ["perMinute: 0x1F\npassword: 0123\ndebug: yes\nhosts: [a, 1]\ndb: { port: 1 }\nroutes: { /api/v1: 2 }", ""],
+    ["perMinute: 1\nprice: 19.99\nstore: { kind: sql, id: 12, port: 3 }", ""],
+    ["perMinute: 1\nstore: { kind: 2, id: 12, port: 3 }", ""],
+    ["perMinute: 1\nstore: { kind: file }", "store.kind: selects none"],
+    ["perMinute: 1\ndb: 2026-01-01", "db: must be object"],
     ["perMinute: lots", "perMinute: must be integer"],
     ["perMinute: .inf", "perMinute: must be integer"],
     ["password: x", "perMinute: is missing"],
@@ -66,9 +77,10 @@ onServers((server) => {
     await server.client.put("c/perMinute", "5");
     expect(await apply("password: x", flag)).toMatchObject({ exitCode: 0 });
     expect((await apply("password: y", flag, "--prune", "--dry-run")).stderr).toContain("perMinute: is missing");
-    expect((await apply("a: 1", "--schema", file("bad.json", '{"type":"text"}'))).stderr).toContain(
-      "bad.json is not a valid JSON Schema",
-    );
+    for (const text of ['{"properties":{"a":{"type":"text"}}}', '{"propertes":{}}', "null"])
+      expect((await apply("a: 1", "--schema", file("bad.json", text))).stderr).toContain(
+        "bad.json is not a valid JSON Schema",
+      );
   });
 
   it("watch runs its command at the start, once for all changes during a run, and after a failure", async () => {
@@ -95,6 +107,22 @@ onServers((server) => {
     await expect.poll(() => output.stderr.match(/exit status 1/g), soon).toHaveLength(2);
     await server.client.delete({ prefix: "w/" });
     await expect.poll(runs, soon).toEqual([header.revision - 2n, header.revision, header.revision + 1n]);
+  });
+
+  it.each([
+    [["--coalesce"], true, /were compacted\nran\n/],
+    [["--keep-going"], false, /"big" is too large for the environment.*\nran\n/],
+  ])("watch %s survives compacted history or a large value", async (flags, compacts, expected) => {
+    const { header } = await server.client.put("big", "x".repeat(200_000));
+    const last = await server.client.put("big", "x");
+    if (compacts) await server.client.compact(last.header.revision);
+    const words = [`--endpoints=${server.endpoint}`, `--rev=${header.revision}`, "--", "sh", "-c", "echo ran >&2"];
+    const child = spawn(litectl.command, [...litectl.args, "watch", "big", ...flags, ...words]);
+    onTestFinished(async () => void (child.kill() && (await once(child, "close"))));
+    let stderr = "";
+    child.stdout.resume();
+    child.stderr.on("data", (data) => (stderr += data));
+    await expect.poll(() => stderr, { timeout: 20_000 }).toMatch(expected);
   });
 
   it("watch ends if a coalesced command fails, and refuses these flags without a command", async () => {

@@ -162,6 +162,21 @@ describe("leader-writes", () => {
     expect(["a", "b"].map((name) => readsAt(cluster, name))).toEqual([2, 10]);
   });
 
+  it("uses a frozen endpoint again only after it has answered a probe", async () => {
+    const cluster = new FakeCluster(["a", "b"]);
+    let nowMs = 0;
+    const client = createTrackedClient(cluster, { routing: "spread", clock: { now: () => nowMs } });
+    const readAt = async (timeMs: number) => {
+      nowMs = timeMs;
+      for (let index = 0; index < 4; index++) await client.get("k").catch(() => {});
+      return readsAt(cluster, "a");
+    };
+    cluster.member("a").freeze = () => void (nowMs += 8_000);
+    expect([await readAt(0), await readAt(100_000), await readAt(200_000)]).toEqual([1, 1, 1]);
+    cluster.member("a").freeze = undefined;
+    await expect.poll(() => readAt(300_000)).toBeGreaterThan(1);
+  });
+
   it("does not fail if the leader hint is wrong", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 99n;

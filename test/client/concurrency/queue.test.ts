@@ -28,7 +28,7 @@ function start<T>(queue: Pick<Queue<T>, "work">, handler: (job: Job<T>) => unkno
   const running = queue.work(handler, { signal: stopping.signal, onError: (error) => errors.push(error), ...options });
   const stop = () => (stopping.abort(), running);
   onTestFinished(stop);
-  return { errors, stop };
+  return { errors, stop, running };
 }
 
 const drained = (queue: Pick<Queue<unknown>, "size">, dead = 0) =>
@@ -42,7 +42,7 @@ async function behindProxy({ server }: Fixture) {
 }
 
 async function revokeClaims({ client }: Fixture, name: string) {
-  for (const { lease } of (await client.list({ prefix: `${name}/queue/` })).kvs)
+  for (const { lease } of (await client.list({ prefix: `${name}/_queue/` })).kvs)
     if (lease) await client.leases.revoke(lease);
 }
 
@@ -128,6 +128,24 @@ onTargets("queue", (fixture) => {
     ]);
   });
 
+  it("keeps a queue apart from those below its name", async () => {
+    const name = fixture.name();
+    for (const part of ["dead", "data", "queue"]) await createQueue(fixture.client, `${name}/${part}`).add(1);
+    expect(await createQueue(fixture.client, name).size()).toEqual({ pending: 0, dead: 0 });
+    expect(() => createQueue(fixture.client, `${name}/_dead`)).toThrow("cannot have the part");
+  });
+
+  it("gives back a job whose handler returns because of its signal, and completes one whose handler ignores it", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { retryDelaySeconds: 0.5 });
+    await queue.add(1);
+    const first = start(queue, ({ signal }) => (void first.stop(), aborted(signal)));
+    await first.running;
+    expect(await queue.size()).toEqual({ pending: 1, dead: 0 });
+    const second = start(queue, () => void second.stop());
+    await second.running;
+    expect([await queue.size(), first.errors]).toEqual([{ pending: 0, dead: 0 }, []]);
+  });
+
   it("declares a job dead whose last worker died, and does not count a stop", async () => {
     const name = fixture.name();
     const queue = createQueue(fixture.client, name, { maxAttempts: 1 });
@@ -198,7 +216,7 @@ onTargets("queue", (fixture) => {
     await queue.add(1);
     await drained(queue);
     await expect(queue.work(() => {}, { concurrency: 0 })).rejects.toThrow("concurrency must be");
-    expect(() => createQueue(client, "q", { retryDelaySeconds: 0.5 })).toThrow("whole number");
+    expect(() => createQueue(client, "q", { retryDelaySeconds: -1 })).toThrow("whole number");
     await expect(queue.add(1, { id: "" })).rejects.toThrow("not empty");
     await client.close();
     await running;

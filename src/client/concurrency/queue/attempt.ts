@@ -17,6 +17,8 @@ export interface Claimed {
 
 const knownWrites = optionNames<JobWrites>()("job.complete()", ["if", "then"]);
 const errorLengthMax = 1_000;
+/** The shortest lease that a server grants by default. */
+const shortestTtl = 2;
 
 export class Attempt {
   readonly id: string;
@@ -62,7 +64,8 @@ export class Attempt {
 
   /** Makes the job available again after a delay, which the server measures. */
   delay(seconds: number): Promise<void> {
-    return this.end([seconds === 0 ? op.delete(this.keys.claim) : op.put(this.keys.claim, "", { ttl: seconds })]);
+    const ttl = Math.max(seconds, shortestTtl);
+    return this.end([seconds === 0 ? op.delete(this.keys.claim) : op.put(this.keys.claim, "", { ttl })]);
   }
 
   /** Makes the job available again, without counting the claim or this write as an attempt. */

@@ -2,7 +2,7 @@
 import { optionNames } from "../../../base/option-names.js";
 import { bytes, type Codec, ConflictError, cmp, json, type Kv, type Op, op } from "../../index.js";
 import { knownWaitOptions, type Patience } from "../wait-scope.js";
-import { QueueStore } from "./store.js";
+import { commitMsDefault, QueueStore } from "./store.js";
 import type { AddedJob, AddOptions, DeadJob, Queue, QueueOptions, QueueSize, WorkOptions } from "./types.js";
 import { runWorkers } from "./worker.js";
 
@@ -34,7 +34,7 @@ export function createQueue<T = unknown, Input = never>(
   if (maxAttempts !== Number.POSITIVE_INFINITY) checkInteger("maxAttempts", maxAttempts, 1);
   checkInteger("keepIdsSeconds", keepIdsSeconds, 60);
   const delaySeconds = (attempt: number): number =>
-    checkInteger("retryDelaySeconds", typeof delay === "function" ? delay(attempt) : delay, 0);
+    checkInteger("retryDelaySeconds", Math.ceil(typeof delay === "function" ? delay(attempt) : delay), 0);
   delaySeconds(1);
   const codec: Codec<T, Input> =
     options.codec ?? (schema === undefined ? json() : json(schema, { validateWrites: true }));
@@ -58,16 +58,17 @@ export function createQueue<T = unknown, Input = never>(
 
 async function add(store: QueueStore, data: Uint8Array, options: AddOptions): Promise<AddedJob> {
   known.add.check(options);
-  const { id = crypto.randomUUID(), if: conditions = [], ...call } = options;
+  const { id = crypto.randomUUID(), if: conditions = [], signal, timeoutMs = commitMsDefault } = options;
   checkText("a job's ID", id);
+  const endMs = performance.now() + timeoutMs;
   const [dataKey, doneKey] = [store.key("data", id), store.key("done", id)];
   const result = await store.commit(
     {
       if: [cmp.absent(dataKey), cmp.absent(doneKey), ...conditions],
-      then: [op.put(dataKey, data), op.put(await store.newJobKey(id, call), "")],
+      then: [op.put(dataKey, data), op.put(await store.newJobKey(id, { signal, timeoutMs }), "")],
       else: [op.get(dataKey, { keysOnly: true }), op.get(doneKey)],
     },
-    call,
+    { signal, timeoutMs: endMs - performance.now() },
   );
   if (!result.succeeded && result.results.every(({ count }) => count === 0))
     throw new ConflictError("a condition of queue.add() is false", undefined);

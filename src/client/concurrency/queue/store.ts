@@ -1,12 +1,12 @@
 /**
  * The keys of a work queue, below `<name>/`:
  *
- * - `queue/<position>/job/<id>`: a pending job. Each claim writes this key again, so its version counts the attempts. Its value is the
+ * - `_queue/<position>/job/<id>`: a pending job. Each claim writes this key again, so its version counts the attempts. Its value is the
  *   number of writes that are no attempts.
- * - `queue/<position>/claim/<id>`: exists while the job is unavailable. Its lease is the worker's, or the delay before a retry.
- * - `data/<id>`: the data of a pending or dead job.
- * - `dead/<id>`: the attempts and the last error, as JSON.
- * - `done/<id>`: the fencing token of the attempt that completed the job, until its lease ends.
+ * - `_queue/<position>/claim/<id>`: exists while the job is unavailable. Its lease is the worker's, or the delay before a retry.
+ * - `_data/<id>`: the data of a pending or dead job.
+ * - `_dead/<id>`: the attempts and the last error, as JSON.
+ * - `_done/<id>`: the fencing token of the attempt that completed the job, until its lease ends.
  *
  * A position begins with a revision that was read during `add`. So jobs sort by arrival, without a clock or a counter to contend for.
  */
@@ -21,7 +21,7 @@ export type Ticket = string;
 export const positionLength = 32;
 const indexKey = /^([\da-f]{32})\/(job|claim)\/(.+)$/s;
 
-const commitMsDefault = 30_000;
+export const commitMsDefault = 30_000;
 /** Timeout of one request, so that a silent member does not use up the whole time. */
 const requestMsMax = 8_000;
 
@@ -34,13 +34,15 @@ export class QueueStore {
   private lastRevision: Promise<bigint> = Promise.resolve(0n);
 
   constructor(kv: Kv<Bytes>, name: string) {
+    if (/\/_(?:queue|data|dead|done)(?:\/|$)/.test(name))
+      throw new TypeError("the name of a queue cannot have the part _queue, _data, _dead or _done");
     this.kv = kv;
     this.name = name;
-    this.index = `${name}/queue/`;
+    this.index = `${name}/_queue/`;
   }
 
   key(kind: "data" | "dead" | "done", id: string): string {
-    return `${this.name}/${kind}/${id}`;
+    return `${this.name}/_${kind}/${id}`;
   }
 
   keysOf(ticket: Ticket): Readonly<Record<"id" | "job" | "claim", string>> {

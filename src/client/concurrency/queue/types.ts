@@ -10,7 +10,10 @@ export interface QueueOptions<T, Input = never> {
   readonly codec?: Codec<T, Input> | undefined;
   /** Number of attempts after which a job is dead. An attempt counts even if its worker dies. Default: 5. */
   readonly maxAttempts?: number | undefined;
-  /** Minimum delay after a failed attempt, in whole seconds. Default: 2, 4, 8 and so on, up to 300. */
+  /**
+   * Minimum delay after a failed attempt. Unless it is 0, it is rounded up to whole seconds, and to at least 2. Default: 2, 4, 8 and so on,
+   * up to 300.
+   */
   readonly retryDelaySeconds?: number | ((attempt: number) => number) | undefined;
   /** Minimum time for which a completed job's ID prevents a duplicate, in whole seconds, and at least 60. Default: 3600. */
   readonly keepIdsSeconds?: number | undefined;
@@ -54,7 +57,10 @@ export interface Job<T> {
   readonly attempt: number;
   /** The revision of the claim. Later attempts have greater tokens. */
   readonly fencingToken: bigint;
-  /** Aborts when the worker's lease is lost or the workers are stopped. */
+  /**
+   * Aborts when the worker's lease is lost or the workers are stopped. If a handler uses this signal and returns after the abort, it may
+   * have stopped early. Its job is then delivered again, unless it has called `complete`.
+   */
   readonly signal: AbortSignal;
   /** Returns a transaction compare that succeeds only while this attempt has the claim. */
   guard(): Compare;

@@ -148,7 +148,7 @@ class Worker<T> {
     const { codec, handler, scope, retention, report } = this.crew;
     if (data === undefined) throw new Error("the job's data was deleted");
     const link = linkSignals(lease.signal, scope.signal);
-    const state: { completing?: Promise<void>; isBusy: boolean } = { isBusy: false };
+    const state: { completing?: Promise<void>; isBusy: boolean; knowsSignal?: true } = { isBusy: false };
     const complete: Job<T>["complete"] = (writes = { then: [] }) => {
       if (state.isBusy) return Promise.reject(new TypeError("job.complete() has already been called"));
       state.isBusy = true;
@@ -158,14 +158,20 @@ class Worker<T> {
       return state.completing;
     };
     try {
-      const job = {
+      await handler({
         id: attempt.id,
         data: codec.decode(data),
         attempt: attempt.number,
         fencingToken: revision,
-        signal: link.signal,
-      };
-      await handler({ ...job, guard: () => attempt.guard(), complete });
+        get signal() {
+          state.knowsSignal = true;
+          return link.signal;
+        },
+        guard: () => attempt.guard(),
+        complete,
+      });
+      // The handler may have returned early because of the signal.
+      if (state.knowsSignal && state.completing === undefined) link.signal.throwIfAborted();
     } catch (error) {
       if (
         !(await state.completing?.then(
