@@ -55,13 +55,15 @@ function withDiscriminator(_: string, node: AnySchemaObject | null): unknown {
   const { oneOf, anyOf, ...others } = node ?? {};
   const options: unknown = oneOf && anyOf ? undefined : (oneOf ?? anyOf);
   if (!Array.isArray(options)) return node;
-  const tagOf = (option: AnySchemaObject, name: string): unknown =>
-    option["type"] === "object" && option["required"]?.includes(name) && option["properties"]?.[name]?.const;
   const propertyName = Object.keys(options[0]?.properties ?? {}).find((name) => {
     const tags = options.map((option) => tagOf(option, name));
     return tags.every((tag) => typeof tag === "string") && new Set(tags).size === tags.length;
   });
   return propertyName ? { ...others, type: "object", oneOf: options, discriminator: { propertyName } } : node;
+}
+
+function tagOf({ type, required, properties }: AnySchemaObject, name: string): unknown {
+  return type === "object" && required?.includes(name) && properties?.[name]?.const;
 }
 
 /** Hides the readings that JSON lacks, bytes and dates, which would pass for objects. It is lazy, because the typing observes each access. */

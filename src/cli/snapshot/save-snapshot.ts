@@ -1,6 +1,6 @@
 /** Saves a member's snapshot to a pipe, or to a file that is renamed into place only when complete. */
 import { createHash } from "node:crypto";
-import { findSource, type Source } from "../../admin/members/snapshot-source.js";
+import type { Source } from "../../admin/members/snapshot-source.js";
 import { type PendingFile, writeAtomically } from "../../base/files/atomic-write.js";
 import { fileName } from "../../base/files/file-names.js";
 import { byteText } from "../../base/go/go-formats.js";
@@ -110,6 +110,7 @@ export async function selectSource(session: Session, signal?: AbortSignal): Prom
   const problem =
     session.endpoints.length === 0 ? "no endpoints" : await separateStoresProblem(session, session.endpoints);
   if (problem !== undefined) throw snapshotFailure(problem);
+  const { findSource } = await import("../../admin/members/snapshot-source.js");
   return await findSource(session, session.endpoints, signal);
 }
 

@@ -38,8 +38,8 @@ function resemblance(given: readonly string[]): string | undefined {
   const found = ["key", "value"].filter((name) => names.includes(name)).length;
   if (found === 2 || (found === 1 && names.length <= 2))
     return 'a misspelled or indented line of an export, such as {"key":"a","value":"b"}';
-  const isError = names.includes("code") && names.every((name) => /^(?:code|error|message|details)$/.test(name));
-  return isError && names.length > 1 ? "an error response of the JSON gateway" : undefined;
+  const isFailure = names.includes("code") && names.every((name) => /^(?:code|error|message|details)$/.test(name));
+  return isFailure && names.length > 1 ? "an error response of the JSON gateway" : undefined;
 }
 
 function parseJson(text: string): ValueNode {

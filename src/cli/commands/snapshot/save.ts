@@ -1,7 +1,6 @@
 /** `snapshot save`: saves the data of one member to a file. */
 
 import * as Args from "@oclif/core/args";
-import { staleSource } from "../../../admin/members/snapshot-source.js";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
@@ -54,7 +53,9 @@ async function warnIfStale(session: Session, endpoint: string): Promise<void> {
   const status = await session.raw.maintenance
     .status({}, session.at(endpoint, { timeoutMs: 1_000 }))
     .catch(() => undefined);
-  if (status?.leader === 0n) await writeError(`Warning: ${staleSource(endpoint)}`);
+  if (status?.leader !== 0n) return;
+  const { staleSource } = await import("../../../admin/members/snapshot-source.js");
+  await writeError(`Warning: ${staleSource(endpoint)}`);
 }
 
 function withProgress<T>(work: (onProgress: (amount: Amount) => void) => Promise<T>): Promise<T> {
