@@ -6,7 +6,9 @@ import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
 /** Add every seed that finds a bug. */
-const bugFinders = [1, 6, 15, 279, 517, 46_739_724, 46_739_782, 178_901_740, 287_335_243, 351_833_501, 351_833_713];
+const bugFinders = [
+  1, 6, 15, 279, 517, 46_739_724, 46_739_782, 126_857_153, 178_901_740, 287_335_243, 351_833_501, 351_833_713,
+];
 /** With these, the fixed seeds alone trigger every rare event. */
 const rareEventSeeds = [10, 21, 23, 28];
 const chosen = seeds(isNightly ? 600 : 50, [...bugFinders, ...rareEventSeeds]);

@@ -112,7 +112,7 @@ export class SnapshotReceiver {
     const free = lock.tryTake();
     if (free !== undefined) return Promise.resolve(free);
     const { incoming } = this;
-    if (incoming !== undefined && isNewer(head, incoming.head)) {
+    if (incoming !== undefined && supersedes(head, incoming.head)) {
       incoming.abort(new SnapshotRefused("superseded by a newer snapshot"));
       if (incoming.aborted) return lock.take();
     }
@@ -306,9 +306,13 @@ class IncomingSnapshot implements SnapshotSink {
   }
 }
 
-function isNewer(head: SnapshotHead, other: SnapshotHead): boolean {
+/**
+ * A leader sends a peer one snapshot at a time, so a second one with the same index shows that it has given up the first. Without a quorum,
+ * it has no newer one to send.
+ */
+function supersedes(head: SnapshotHead, other: SnapshotHead): boolean {
   if (head.senderTerm !== other.senderTerm) return head.senderTerm > other.senderTerm;
-  return head.index > other.index;
+  return head.index >= other.index;
 }
 
 /** Returns the first change of the latest revision. There is none in an empty store, or after a revision bump or a compaction. */

@@ -163,14 +163,17 @@ describe("the snapshot receiver", () => {
     );
   });
 
-  it("receives one snapshot at a time, and replaces a transfer in progress with a newer snapshot", async () => {
+  it("receives one snapshot at a time, and replaces a transfer in progress with a retry or a newer snapshot", async () => {
     const member = await oneFollower();
     const { listener } = member;
     const first = listener.receiveSnapshot(head);
     await first.write(new Uint8Array(5));
-    expect(() => listener.receiveSnapshot(head)).toThrow("busy receiving another snapshot or defragmenting");
+    expect(() => listener.receiveSnapshot({ ...head, index: head.index - 1 })).toThrow("busy receiving another");
+    const retry = listener.receiveSnapshot(head);
+    await retry.write(new Uint8Array(5));
     const second = listener.receiveSnapshot({ ...head, index: 1001 });
-    await expect(first.write(new Uint8Array(5))).rejects.toThrow("superseded by a newer snapshot");
+    for (const sink of [first, retry])
+      await expect(sink.write(new Uint8Array(5))).rejects.toThrow("superseded by a newer snapshot");
     await second.write(new Uint8Array(10));
     await expect(cluster.settle(second.finish())).rejects.toThrow("damaged or not a state file");
     expect(readdirSync(dirname(cluster.stateFilePath(member.id)))).not.toContain("state-2.db");
