@@ -100,7 +100,9 @@ async function retryUnlessNoLeader<T>(
     return await send({ ...options, retry: "none" });
   } catch (error) {
     const timeoutMs = Math.floor(options.timeoutMs - (performance.now() - startedMs));
-    const isTransient = isEtcdError(error) && error.retryable && error.code !== "NoLeader";
+    // A call that overlaps a change of permissions fails with AuthOldRevision, which says nothing about the member.
+    const isTransient =
+      isEtcdError(error) && (error.retryable || error.code === "AuthOldRevision") && error.code !== "NoLeader";
     if (!isTransient || timeoutMs <= 0 || errorText(error) === deadlineText) throw error;
     return send({ ...options, timeoutMs });
   }
