@@ -85,6 +85,15 @@ const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
   ),
 );
 
+/** For suites that run on Node, except for the programs that a test gets from `cheapest`. */
+const partlyOnBinary = prefersBinary ? { LITECD_TEST_BINARY: "1" } : {};
+
+/**
+ * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time. The nightly `node-*` parts
+ * run these suites on Node.
+ */
+const onBinary = prefersBinary ? { LITECD_TEST_PROGRAMS: programsDirectory ?? ownBinaryDirectory } : {};
+
 /** Only the nightly run includes these suites. */
 export const nightlyOnly: readonly Suite[] = [
   // Tests that need large downloads or systemd, or that take much CPU time for third-party programs.
@@ -106,6 +115,11 @@ export const nightlyOnly: readonly Suite[] = [
   },
   // Downloads a dozen Node releases, and compiles the SQLite driver for each.
   { name: "node-range", stage: "alone", files: take("package/node-range") },
+  // Tests the simulator's checks rather than the product.
+  { name: "planted-bugs", stage: "simulator", files: take("sim/mutations") },
+  // The nightly parts `chaos` and `site` run these, which keeps .ci/run within its time.
+  { name: "more-chaos", stage: "alone", files: take("backup managed failover", "test/chaos"), env: partlyOnBinary },
+  { name: "site", stage: "busy", files: take("site/site"), env: onBinary },
   // Growth of memory shows only after half an hour.
   { name: "soak", stage: "alone", files: take("soak") },
 ];
@@ -115,15 +129,6 @@ export const nightlyOnly: readonly Suite[] = [
  * because the proxy wrapper needs other programs.
  */
 const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
-
-/** For suites that run on Node, except for the programs that a test gets from `cheapest`. */
-const partlyOnBinary = prefersBinary ? { LITECD_TEST_BINARY: "1" } : {};
-
-/**
- * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time. The nightly `node-*` parts
- * run these suites on Node.
- */
-const onBinary = prefersBinary ? { LITECD_TEST_PROGRAMS: programsDirectory ?? ownBinaryDirectory } : {};
 
 export const suites: readonly Suite[] = [
   {
@@ -147,7 +152,7 @@ export const suites: readonly Suite[] = [
   },
   { name: "cli", stage: "busy", files: take("cli admin"), env: onBinary },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
-  { name: "browser", stage: "busy", files: take("console site"), env: onBinary },
+  { name: "browser", stage: "busy", files: take("console"), env: onBinary },
   { name: "sdk", stage: "waiting", files: sdk, env: onBinary },
   {
     name: "sdk-on-grpc-js",

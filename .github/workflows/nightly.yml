@@ -18,6 +18,7 @@ jobs:
           - chaos
           - clusters
           - simulator
+          - planted-bugs
           - fuzz
           - soak
           - toolchains

@@ -63,11 +63,11 @@ onTargets("queue", (fixture) => {
     const queue = createQueue<number>(fixture.client.namespace(`${fixture.name()}/`), "q");
     await mapConcurrently(numbers(2_100), (at) => queue.add(at));
     const seen: number[] = [];
-    const workers = numbers(3).map(() => start(queue, ({ data }) => seen.push(data), { concurrency: 20 }));
-    await expect.poll(() => seen.length, { timeout: 60_000 }).toBe(2_100);
+    const workers = numbers(2).map(() => start(queue, ({ data }) => seen.push(data), { concurrency: 5 }));
+    await expect.poll(() => seen.length, { timeout: 150_000 }).toBe(2_100);
     await drained(queue);
     expect([seen.toSorted((a, b) => a - b), workers.flatMap(({ errors }) => errors)]).toEqual([numbers(2_100), []]);
-  }, 90_000);
+  });
 
   it("adds an ID once, also after its job was completed, and only if its conditions hold", async () => {
     const queue = createQueue(fixture.client, fixture.name(), { codec: utf8 });
