@@ -9,7 +9,9 @@ export function isError(value: unknown): value is Error {
 }
 
 export function errorMessage(value: unknown): string {
-  return isError(value) ? value.message : String(value);
+  if (isError(value)) return value.message;
+  // `String` throws for an object without that method.
+  return typeof Object(value).toString === "function" ? String(value) : "[object Object]";
 }
 
 /** Returns the `code` of a Node or SQLite error, such as "ENOENT", or "" if there is none. */
@@ -18,5 +20,5 @@ export function errorCode(value: unknown): string {
 }
 
 export function toError(value: unknown): Error {
-  return isError(value) ? value : new Error(String(value));
+  return isError(value) ? value : new Error(errorMessage(value));
 }

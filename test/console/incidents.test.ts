@@ -230,6 +230,9 @@ describe.skipIf(!hasBrowser).each(servers)("incidents in the console of $name", 
       await page.reload();
       await page.getByText(String(text)).first().waitFor();
       expect(await page.locator("body").innerText()).not.toContain("mvcc");
+      await page.evaluate(`location.hash = "/keys/"`);
+      await page.getByText("Changed since").first().waitFor();
+      await expect.poll(() => page.locator(".facts").first().innerText(), slowly).toBe("");
     }
   });
 });

@@ -11,16 +11,14 @@ const bugFinders = [
 ];
 /** With these, the fixed seeds alone trigger every rare event. */
 const rareEventSeeds = [10, 21, 23, 28];
-const all = seeds(isNightly ? 600 : 50, [...bugFinders, ...rareEventSeeds]);
-const fixedCount = fixedHalf(all).length;
-const chosen = isNightly ? all : all.slice(0, fixedCount + 8);
+const chosen = seeds(isNightly ? 600 : 50, [...bugFinders, ...rareEventSeeds]);
 
 it(`the simulator finds no violation in ${chosen.length} seeds`, {
   timeout: 2 * hourMs,
 }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);
   const tally = (what: string): number =>
-    outcomes.slice(0, fixedCount).reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
+    fixedHalf(outcomes).reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
   const rare = [
     "elections",
     "installs",

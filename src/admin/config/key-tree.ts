@@ -72,5 +72,8 @@ export function toScalar(value: Uint8Array): string | number | boolean | Uint8Ar
 
 /** The error for a key that an export format cannot represent. The entry's origin is its full key. */
 export function cannotHold({ origin }: ConfigEntry, reason: string): ConfigError {
-  return new ConfigError(undefined, `cannot write the key ${quoteName(String(origin))}: ${reason}; use --format yaml`);
+  return new ConfigError(
+    undefined,
+    `cannot write the key ${quoteName(String(origin))}: ${reason}; export as YAML instead`,
+  );
 }

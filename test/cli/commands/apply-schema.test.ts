@@ -9,6 +9,7 @@ import { z } from "zod";
 import { createConfig } from "../../../src/client/cache/index.js";
 import { op } from "../../../src/client/index.js";
 import { litectl } from "../../support/member.js";
+import { onTerminal } from "../on-terminal.js";
 import { onServers } from "./on-servers.js";
 
 const directory = mkdtempSync(join(tmpdir(), "litectl-schema-"));
@@ -81,6 +82,19 @@ onServers((server) => {
       expect((await apply("a: 1", "--schema", file("bad.json", text))).stderr).toContain(
         "bad.json is not a valid JSON Schema",
       );
+  });
+
+  it("writes nothing if a required key is deleted during the prompt", async () => {
+    await server.client.put("c/perMinute", "5");
+    const files = `-f ${file("c.yaml", "password: x")} --schema ${file("s.json", jsonSchema())}`;
+    const script = `trap '"$@" del c/perMinute; echo deleted' HUP; "$@" apply ${files} --prefix c/ </dev/tty & wait; wait $!`;
+    const argv = ["sh", "-c", script, "sh", litectl.command, ...litectl.args, `--endpoints=${server.endpoint}`];
+    const typings = [
+      ["Apply this change?", "SIGHUP"],
+      ["deleted", "y\n"],
+    ] as const;
+    expect((await onTerminal(argv, { typings })).output).toContain("perMinute: is missing");
+    expect(await server.pairs()).toEqual([]);
   });
 
   it("watch runs its command at the start, once for all changes during a run, and after a failure", async () => {

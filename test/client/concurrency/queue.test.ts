@@ -63,8 +63,10 @@ onTargets("queue", (fixture) => {
     const queue = createQueue<number>(fixture.client.namespace(`${fixture.name()}/`), "q");
     await mapConcurrently(numbers(2_100), (at) => queue.add(at));
     const seen: number[] = [];
-    const workers = numbers(2).map(() => start(queue, ({ data }) => seen.push(data), { concurrency: 5 }));
-    await expect.poll(() => seen.length, { timeout: 150_000 }).toBe(2_100);
+    const all = new AbortController();
+    const handler = ({ data }: Job<number>) => seen.push(data) === 2_100 && all.abort();
+    const workers = numbers(3).map(() => start(queue, handler, { concurrency: 20 }));
+    await aborted(all.signal);
     await drained(queue);
     expect([seen.toSorted((a, b) => a - b), workers.flatMap(({ errors }) => errors)]).toEqual([numbers(2_100), []]);
   });
@@ -126,6 +128,14 @@ onTargets("queue", (fixture) => {
     expect((await fixture.client.list({ prefix: `${name} ` })).kvs.map(({ key }) => key)).toEqual([
       `${name} attempt 2`,
     ]);
+  });
+
+  it("keeps working after a handler throws a value that has no text", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { maxAttempts: 1 });
+    for (const data of [{ toString: 1 }, null]) await queue.add(data);
+    const { errors } = start(queue, ({ data }) => data === null || Promise.reject(data));
+    await drained(queue, 1);
+    expect(errors).toMatchObject([{ cause: { toString: 1 } }]);
   });
 
   it("keeps a queue apart from those below its name", async () => {

@@ -79,7 +79,7 @@ function PrefixSummary({ prefix, tree }: Omit<PanelProps, "onNew">): JSX.Element
       <span>
         {level?.isRead === true
           ? `${level.head.next === undefined ? "" : "more than "}${counted(level.keys, "key")}`
-          : "Reading …"}
+          : tree.problem === "" && "Reading …"}
       </span>
       {bytes !== false && <span>{size(bytes)}</span>}
       {prefix === "" && limits !== undefined && (
