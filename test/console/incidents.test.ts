@@ -106,6 +106,8 @@ describe.skipIf(!hasBrowser).each(servers)("incidents in the console of $name", 
       await expect.poll(() => states("jobs"), slowly).toEqual(["in the way", "waiting"]);
       await expect.poll(() => states("data"), slowly).toEqual(["holder", "holder", "waiting"]);
       expect(await states("jobs/nightly")).toEqual(["holder"]);
+      // The banner about the many leases moves the cards down. If it came later, it would move them away from the pointer.
+      await page.getByRole("alert").getByText("a number that last grew").waitFor(slowly);
       await page.getByRole("group", { name: "jobs/nightly" }).hover();
       await nightly.release();
       await page.getByRole("group", { name: "jobs/nightly" }).getByText("released").waitFor();
