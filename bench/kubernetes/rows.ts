@@ -51,7 +51,8 @@ const configured: Phases = {
   readSeconds: setting("LITECD_BENCH_READ_SECONDS", 3),
   warmUpChanges: changes("WARM_UP_CHANGES", Math.ceil(scale / 10)),
   uncappedChanges: changes("UNCAPPED_CHANGES", scale),
-  cappedChanges: capMegabytesPerSecond === 0 ? 0 : changes("CAPPED_CHANGES", Math.ceil(scale / 4)),
+  // litecd checkpoints its log about every 36 000 changes. A shorter phase would count either a whole checkpoint or none.
+  cappedChanges: capMegabytesPerSecond === 0 ? 0 : changes("CAPPED_CHANGES", scale),
   lowRateSeconds: setting("LITECD_BENCH_LOW_RATE_SECONDS", scale === 0 ? 0 : 30),
   // The API server compacts every five minutes.
   compactionInterval: changes("COMPACTION_CHANGES", 300 * lowRatePerSecond),
