@@ -197,6 +197,8 @@ export class Connection {
       case frameType.goAway:
         throw new Error(readGoAway(frame).reason);
       case frameType.resetStream:
+        // etcd also resets a call that it has answered, if it has not noticed the end of the request yet (RFC 9113, section 8.1).
+        if (!this.open.has(streamId)) return;
         throw new Error(`a call was reset: ${this.open.get(streamId)?.call.path}`);
       case frameType.continuation:
         throw new Error("response headers span more than one frame");

@@ -82,6 +82,19 @@ describe("a load", () => {
     await expect(load({ ...options, endpoint })).rejects.toThrow(`returned ${bytes} bytes and`);
   });
 
+  it("fails when a call is reset before its response", async () => {
+    onRequest = (stream) => stream.close(2);
+    await expect(load({ ...options, endpoint })).rejects.toThrow(`a call was reset: ${call.path}`);
+  });
+
+  it("continues when a call is reset after its response", async () => {
+    // Node resets a stream that it has answered if the request is still open and unread.
+    server.removeAllListeners("stream").on("stream", (stream: ServerHttp2Stream) => respond(stream));
+    const next = (): Call => ({ ...small, staysOpen: true });
+    const inFlight = { connections: 1, streams: 1 };
+    expect((await load({ ...options, endpoint, next, inFlight, seconds: 3_600, callsMax: 20 })).calls).toBe(20);
+  });
+
   it("fails when the server disconnects", async () => {
     server.on("connection", (socket: Socket) => {
       // Node 22 aborts if a session is destroyed while it delivers received data (nodejs/node#64850).
