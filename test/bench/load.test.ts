@@ -90,9 +90,10 @@ describe("a load", () => {
   it("continues when a call is reset after its response", async () => {
     // Node resets a stream that it has answered if the request is still open and unread.
     server.removeAllListeners("stream").on("stream", (stream: ServerHttp2Stream) => respond(stream));
-    const next = (): Call => ({ ...small, staysOpen: true });
     const inFlight = { connections: 1, streams: 1 };
-    expect((await load({ ...options, endpoint, next, inFlight, seconds: 3_600, callsMax: 20 })).calls).toBe(20);
+    const open: Call = { ...small, staysOpen: true };
+    const summary = await load({ ...options, endpoint, next: () => open, inFlight, seconds: 3_600, callsMax: 20 });
+    expect(summary.calls).toBe(20);
   });
 
   it("fails when the server disconnects", async () => {
