@@ -4,11 +4,13 @@
  */
 import { connect, type Socket } from "node:net";
 import { connect as connectTls, TLSSocket } from "node:tls";
-import { FrameReader, FrameWriter, readGoAway, readWindowUpdate } from "../src/http2/frames.js";
+import { FrameReader, FrameWriter, readGoAway, readReset, readWindowUpdate } from "../src/http2/frames.js";
 import { HeaderDecoder } from "../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../src/http2/hpack/encoder.js";
 import {
   clientPreface,
+  errorCode,
+  errorCodeName,
   type Frame,
   flag,
   framePayloadBytes,
@@ -196,10 +198,12 @@ export class Connection {
         return;
       case frameType.goAway:
         throw new Error(readGoAway(frame).reason);
-      case frameType.resetStream:
-        // etcd also resets a call that it has answered, if it has not noticed the end of the request yet (RFC 9113, section 8.1).
-        if (!this.open.has(streamId)) return;
-        throw new Error(`a call was reset: ${this.open.get(streamId)?.call.path}`);
+      case frameType.resetStream: {
+        // A server may reset a call that it has answered, to stop the rest of the request (RFC 9113, section 8.1).
+        const code = readReset(frame);
+        if (code === errorCode.noError && !this.open.has(streamId)) return;
+        throw new Error(`a call was reset with ${errorCodeName(code)}: ${this.open.get(streamId)?.call.path}`);
+      }
       case frameType.continuation:
         throw new Error("response headers span more than one frame");
     }

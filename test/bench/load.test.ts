@@ -84,7 +84,7 @@ describe("a load", () => {
 
   it("fails when a call is reset before its response", async () => {
     onRequest = (stream) => stream.close(2);
-    await expect(load({ ...options, endpoint })).rejects.toThrow(`a call was reset: ${call.path}`);
+    await expect(load({ ...options, endpoint })).rejects.toThrow(`reset with INTERNAL_ERROR: ${call.path}`);
   });
 
   it("continues when a call is reset after its response", async () => {
