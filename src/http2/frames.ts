@@ -1,6 +1,7 @@
 /** HTTP/2 frames (RFC 9113 4 and 6): the frame reader, the frame writer, and the payloads of control frames. */
 
 import type { Duplex } from "node:stream";
+import { fitsSpare, produceInSpare } from "./outgoing-bytes.js";
 import {
   ConnectionError,
   clientPreface,
@@ -270,6 +271,12 @@ export class FrameWriter {
       notifyAll(batchCallbacks, error === undefined || error === null ? "sent" : "dropped");
       this.onFlushed();
     };
+    // TLS sockets, and all of Bun's, would join the chunks in a new buffer.
+    if (fitsSpare(batchBytes)) {
+      const { bytes, release } = produceInSpare({ length: batchBytes, produce: (target) => join(chunks, target) });
+      batchCallbacks.unshift((outcome) => outcome === "sent" && release?.());
+      return void socket.write(bytes, onWritten);
+    }
     const last = chunks.pop();
     if (last === undefined) return;
     if (chunks.length === 0) return void socket.write(last, onWritten);
@@ -278,6 +285,13 @@ export class FrameWriter {
     socket.write(last, onWritten);
     socket.uncork();
   }
+}
+
+function join(chunks: readonly Buffer[], target?: Uint8Array): Uint8Array {
+  if (target === undefined) return Buffer.concat(chunks);
+  let at = 0;
+  for (const chunk of chunks) at += chunk.copy(target, at);
+  return target;
 }
 
 function notifyAll(listeners: readonly SentCallback[], outcome: "sent" | "dropped"): void {

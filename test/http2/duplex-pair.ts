@@ -10,7 +10,8 @@ class End extends Duplex {
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
-    this.other?.receive(chunk, done);
+    // As with a socket, the writer may reuse its buffer after the callback.
+    this.other?.receive(Buffer.from(chunk), done);
   }
 
   override _final(done: () => void): void {
