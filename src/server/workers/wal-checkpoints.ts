@@ -33,7 +33,7 @@ const pagesMin = 1000;
 const quietMs = 1000;
 const pagesMax = 16_000;
 /** A slow disk needs so long for `pagesMax` pages that writes time out. At most once per interval, fewer pages are therefore enough. */
-const slowly = { intervalMs: 1000, pagesMax: 8000 } as const;
+const slowly = { intervalMs: 1000, pagesMin: 6000, pagesMax: 10_000 } as const;
 
 /** The WAL is synced once this many pages have been written since the last sync. */
 const unsyncedPagesMax = 512;
@@ -49,6 +49,8 @@ export class Checkpoints {
   private readonly options: CheckpointOptions;
   private uncheckpointedPages = 0;
   private unsyncedPages = 0;
+  /** Random, because all members write the same pages. If they checkpointed at the same time, slow disks would stall the whole cluster. */
+  private slowPages = drawSlowPages();
   /** When the state last changed, with or without a commit. */
   private changedMs = Number.NEGATIVE_INFINITY;
   /** When the last checkpoint began. */
@@ -131,6 +133,7 @@ export class Checkpoints {
     if (this.inProgress || this.stopped || (truncations === 0 && !this.isDue())) return;
     this.inProgress = true;
     this.begunMs = performance.now();
+    this.slowPages = drawSlowPages();
     this.uncheckpointedPages = 0;
     const end = (): void => {
       this.inProgress = false;
@@ -172,7 +175,7 @@ export class Checkpoints {
 
   private isDue(): boolean {
     if (this.uncheckpointedPages < pagesMin || this.postponedPagesMax !== undefined) return false;
-    const limit = performance.now() - this.begunMs >= slowly.intervalMs ? slowly.pagesMax : pagesMax;
+    const limit = performance.now() - this.begunMs >= slowly.intervalMs ? this.slowPages : pagesMax;
     return performance.now() - this.changedMs >= quietMs || this.uncheckpointedPages >= limit;
   }
 
@@ -202,6 +205,10 @@ export class Checkpoints {
     this.stop();
     this.releaseDescriptors();
   }
+}
+
+function drawSlowPages(): number {
+  return slowly.pagesMin + Math.random() * (slowly.pagesMax - slowly.pagesMin);
 }
 
 /** Syncs a file that other threads write. */

@@ -135,16 +135,19 @@ describe("around a copy", () => {
   });
 });
 
-it("halves the size of a checkpoint if the pages take more than a second to accumulate", () => {
+it("checkpoints a smaller, random number of pages if they take more than a second to accumulate", () => {
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
-  onTestFinished(() => clock.mockRestore());
+  const random = vi.spyOn(Math, "random").mockReturnValueOnce(0).mockReturnValueOnce(0.99).mockReturnValue(0.5);
+  onTestFinished(() => [clock, random].forEach((spy) => spy.mockRestore()));
   const { checkpoints, started } = setUp();
   const countAfter = (pages: number, atMs: number): number => {
     clock.mockReturnValue(atMs);
     checkpoints.changed(pages);
     return started.length;
   };
-  expect([countAfter(7999, 0), countAfter(1, 0)]).toEqual([0, 1]);
+  expect([countAfter(5999, 0), countAfter(1, 0)]).toEqual([0, 1]);
   started[0]?.complete();
-  expect([countAfter(15_999, 999), countAfter(0, 1000)]).toEqual([1, 2]);
+  expect([countAfter(9959, 1000), countAfter(1, 1000)]).toEqual([1, 2]);
+  started[1]?.complete();
+  expect([countAfter(15_999, 1999), countAfter(0, 2000)]).toEqual([2, 3]);
 });
