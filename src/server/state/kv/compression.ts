@@ -17,8 +17,8 @@ export const dictionaryNumber = 1;
 const crcFlag = 0x80;
 const [headerBytes, crcBytes] = [5, 4];
 
-/** Compressing a smaller value would cost about as much time as the rest of its put, and save little. */
-export const compressedBytesMin = 512;
+/** Compressing a smaller value would cost about as much time as the rest of its put, and save little. Kubernetes' Leases are just above. */
+export const compressedBytesMin = 256;
 /** A value stays plain unless compression saves an eighth. */
 const ratioMax = 7 / 8;
 
@@ -76,10 +76,10 @@ function readUint32(bytes: Uint8Array, at: number): number {
   return number;
 }
 
-/** Continues a CRC-32C with the original value. Every compaction computes a HashKV, which would otherwise inflate the whole store. */
-export function originalCrc32c(compressed: Uint8Array, previous: number): number {
-  if (compressed[0] !== (crcFlag | dictionaryNumber)) return crc32c(inflate(compressed), previous);
-  return combineCrc32c(previous, readUint32(compressed, compressed.length - crcBytes), originalBytes(compressed));
+/** Continues a CRC-32C with the value in [start, end). Every compaction computes a HashKV, which would otherwise inflate the whole store. */
+export function originalCrc32c(bytes: Uint8Array, previous: number, start = 0, end: number = bytes.length): number {
+  if (bytes[start] !== (crcFlag | dictionaryNumber)) return crc32c(inflate(bytes.subarray(start, end)), previous);
+  return combineCrc32c(previous, readUint32(bytes, end - crcBytes), originalBytes(bytes, start));
 }
 
 /** Never produces more than the recorded length. Throws StorageFailure `corrupt`. */

@@ -15,13 +15,13 @@ for (let at = 0; at < tables.length; at++) {
   tables[at] = value;
 }
 
-/** Returns the CRC-32C of `bytes`. To hash data in parts, pass the CRC of the earlier parts as `previous`. */
-export function crc32c(bytes: Uint8Array, previous = 0): number {
+/** Returns the CRC-32C of `bytes` in [start, end). To hash data in parts, pass the CRC of the earlier parts as `previous`. */
+export function crc32c(bytes: Uint8Array, previous = 0, start = 0, end: number = bytes.length): number {
   // The bundler turns the module's constants into variables, which V8 would load and check again for every byte.
   const table = tables;
   let crc = ~previous;
-  let at = 0;
-  for (const end = bytes.length - stepBytes; at <= end; at += stepBytes) {
+  let at = start;
+  for (const last = end - stepBytes; at <= last; at += stepBytes) {
     crc =
       (table[0x700 + ((crc ^ (bytes[at] as number)) & 0xff)] as number) ^
       (table[0x600 + (((crc >>> 8) ^ (bytes[at + 1] as number)) & 0xff)] as number) ^
@@ -32,7 +32,7 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
       (table[0x100 + (bytes[at + 6] as number)] as number) ^
       (table[bytes[at + 7] as number] as number);
   }
-  for (; at < bytes.length; at++) crc = (crc >>> 8) ^ (table[(crc ^ (bytes[at] as number)) & 0xff] as number);
+  for (; at < end; at++) crc = (crc >>> 8) ^ (table[(crc ^ (bytes[at] as number)) & 0xff] as number);
   return ~crc >>> 0;
 }
 
@@ -46,13 +46,18 @@ function multiply(a: number, b: number): number {
   return product;
 }
 
-/** Entry `n` is x^(8 * 2^n). Multiplying a CRC by it has the effect of 2^n more bytes. */
-const shifts = new Int32Array(32).fill(1 << 23);
-for (let n = 1; n < shifts.length; n++) shifts[n] = multiply(shifts[n - 1] ?? 0, shifts[n - 1] ?? 0);
+/** Entry `256 * place + digit` is x^(8 * n), where n is `digit * 256^place`. Multiplying a CRC by it has the effect of n more bytes. */
+const shifts = new Int32Array(4 * 256).fill(1 << 31);
+for (let at = 1, factor = 1 << 23; at < shifts.length; at++) {
+  const next = multiply(shifts[at - 1] ?? 0, factor);
+  if (at % 256 === 0) factor = next;
+  else shifts[at] = next;
+}
 
 /** Returns the CRC-32C of two parts from the CRC of each. */
 export function combineCrc32c(first: number, second: number, secondBytes: number): number {
   let crc = first;
-  for (let n = 0, rest = secondBytes; rest !== 0; n++, rest >>>= 1) if (rest & 1) crc = multiply(crc, shifts[n] ?? 0);
+  for (let at = 0, rest = secondBytes; rest !== 0; at += 256, rest >>>= 8)
+    crc = multiply(crc, shifts[at + (rest & 0xff)] ?? 0);
   return (crc ^ second) >>> 0;
 }

@@ -120,38 +120,35 @@ export function plainPair(kv: Uint8Array): Uint8Array {
 /** Copies {@link plainPair} into `target`. */
 export function writePlainPair(target: Uint8Array, start: number, kv: Uint8Array): void {
   if (!isCompressed(kv)) return target.set(kv, start);
-  const { end, compressed, rest } = writeUpToValue(target, start, kv);
-  const value = inflate(compressed);
-  target.set(value, end);
-  target.set(rest, end + value.length);
+  const { keyEnd, valueAt, numbersAt, leaseAt } = locateFields(kv);
+  const value = inflate(kv.subarray(valueAt, numbersAt));
+  target.set(kv.subarray(0, keyEnd), start);
+  let at = start + keyEnd;
+  for (let from = numbersAt; from < leaseAt; from++) target[at++] = kv[from] ?? 0;
+  at = writeNumberField(target, at, 0x2a, value.length);
+  target.set(value, at);
+  if (leaseAt < kv.length) target.set(kv.subarray(leaseAt), at + value.length);
 }
+
+const valueHead = new Uint8Array(16);
 
 /** Continues a CRC-32C with {@link plainPair}. */
 export function plainPairCrc32c(kv: Uint8Array, previous: number): number {
   if (!isCompressed(kv)) return crc32c(kv, previous);
-  const head = Buffer.allocUnsafe(keyFieldBytes(kv) + overheadBytesMax);
-  const { end, compressed, rest } = writeUpToValue(head, 0, kv);
-  return crc32c(rest, originalCrc32c(compressed, crc32c(head.subarray(0, end), previous)));
+  const { keyEnd, valueAt, numbersAt, leaseAt } = locateFields(kv);
+  let crc = crc32c(kv, crc32c(kv, previous, 0, keyEnd), numbersAt, leaseAt);
+  crc = crc32c(valueHead, crc, 0, writeNumberField(valueHead, 0, 0x2a, originalBytes(kv, valueAt)));
+  return crc32c(kv, originalCrc32c(kv, crc, valueAt, numbersAt), leaseAt);
 }
 
-/** Writes the bytes that precede a compressed value in the plain pair. Returns their end, the value, and the bytes that follow it. */
-function writeUpToValue(
-  target: Uint8Array,
-  start: number,
-  kv: Uint8Array,
-): { end: number; compressed: Uint8Array; rest: Uint8Array } {
+/** Returns offsets in a compressed pair. In the plain pair, the value stands between the numbers (revisions and version) and the lease. */
+function locateFields(kv: Uint8Array): Record<"keyEnd" | "valueAt" | "numbersAt" | "leaseAt", number> {
   const keyEnd = keyFieldBytes(kv);
-  let from = readVarint(kv, keyEnd + 1) + varintEnd;
-  const compressed = kv.subarray(varintEnd, from);
-  target.set(kv.subarray(0, keyEnd), start);
-  let at = start + keyEnd;
-  // The revisions and the version precede the value, and the lease follows it.
-  while (from < kv.length && kv[from] !== 0x30) {
-    readVarint(kv, from + 1);
-    while (from < Math.min(varintEnd, kv.length)) target[at++] = kv[from++] ?? 0;
-  }
-  const end = writeNumberField(target, at, 0x2a, originalBytes(compressed));
-  return { end, compressed, rest: from < kv.length ? kv.subarray(from) : noBytes };
+  const numbersAt = readVarint(kv, keyEnd + 1) + varintEnd;
+  const valueAt = varintEnd;
+  let leaseAt = numbersAt;
+  for (; leaseAt < kv.length && kv[leaseAt] !== 0x30; leaseAt = varintEnd) readVarint(kv, leaseAt + 1);
+  return { keyEnd, valueAt, numbersAt, leaseAt: Math.min(leaseAt, kv.length) };
 }
 
 /** Returns the length of {@link plainPair} without inflating. Limits on memory must count this size. */

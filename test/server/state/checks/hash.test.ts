@@ -30,7 +30,7 @@ describe("CRC-32C", () => {
     }
   });
 
-  it.each([0, 1, 7, 512, 4095, 65_537, 3_000_001])(
+  it.each([0, 1, 7, 255, 256, 4095, 65_537, 3_000_001, 2 ** 24 + 257])(
     "is combined from the CRCs of two parts, the second of %i bytes",
     (length) => {
       const first = crc32c(Buffer.from("first"));
