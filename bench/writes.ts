@@ -15,8 +15,8 @@ const valueBytes = 200;
 const putsMax = setting("LITECD_BENCH_PUTS", 600_000, { min: 1, multipleOf: 1 });
 /** Puts before the SIGKILL: just short of a merge, when recovery has the most to do. */
 const putsBeforeKill = Math.min(putsMax, 180_000);
-/** Time limits for a server that does not reach `putsMax`. No cluster does with one put in flight. */
-const secondsMax = { many: 30 * seconds, one: 150 * seconds, oneInCluster: 15 * seconds };
+/** Time limits for a server that does not reach `putsMax`. None does with one put in flight. */
+const secondsMax = { many: 30 * seconds, one: 15 * seconds };
 const putRounds = setting("LITECD_BENCH_ROUNDS", 1, { min: 1, multipleOf: 1 });
 export const capMegabytesPerSecond: number = setting("LITECD_BENCH_DISK_MB_PER_SECOND", 10);
 
@@ -40,11 +40,7 @@ export async function putRows(servers: readonly ServerUnderTest[], { keys, progr
   const rows: Row[] = [];
   for (const width of [inFlight.many, inFlight.one]) {
     const name = `put, ${width.connections * width.streams} in flight`;
-    const measure = (server: ServerUnderTest, round: number) => {
-      const load = putLoad(width, keys, round);
-      const isCutShort = width === inFlight.one && server.members.length > 1;
-      return measurePuts(server, isCutShort ? { ...load, seconds: secondsMax.oneInCluster } : load);
-    };
+    const measure = (server: ServerUnderTest, round: number) => measurePuts(server, putLoad(width, keys, round));
     const figures = [
       ...summaryFigures,
       [": bytes written per put", "B", "bytesPerPut"],

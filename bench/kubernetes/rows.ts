@@ -1,5 +1,6 @@
-/** The headline benchmark: replays the changes of a Kubernetes API server on three members with TLS, one contender at a time. */
+/** The headline benchmark: replays the changes of a Kubernetes API server on three members with TLS. */
 import { tmpdir } from "node:os";
+import type { Connection } from "../connection.js";
 import { withDiskCap } from "../disk-cap.js";
 import { deviceWrittenBytes } from "../processes.js";
 import { untilQuiet } from "../quiet.js";
@@ -32,6 +33,21 @@ export interface Phases {
 /** A row's label and unit, and one contender's value. */
 type Figure = readonly [name: string, unit: Row["unit"], value: number | undefined];
 
+interface Setup {
+  readonly contenders: readonly Contender[];
+  readonly trace: Trace;
+  readonly progress: Progress;
+  readonly phases: Phases;
+}
+
+/** A cluster with a history, and a connection to its leader. */
+interface Store {
+  readonly server: ApiServer;
+  readonly leader: number;
+  readonly connection: Connection;
+  readonly megabytes: number;
+}
+
 interface Run {
   readonly cluster: TlsCluster;
   readonly server: ApiServer;
@@ -40,6 +56,7 @@ interface Run {
 
 const lowRatePerSecond = 15;
 const pageKeys = 500;
+const readTurns = 10;
 /** Well below the election timeout of one second. */
 const pauseMsMax = 250;
 
@@ -48,7 +65,7 @@ const changes = (name: string, count: number): number => setting(`LITECD_BENCH_$
 const scale = changes("CHANGES", 100_000);
 const configured: Phases = {
   historyChanges: changes("HISTORY_CHANGES", Math.ceil(scale / 2)),
-  readSeconds: setting("LITECD_BENCH_READ_SECONDS", 3),
+  readSeconds: setting("LITECD_BENCH_READ_SECONDS", 6),
   warmUpChanges: changes("WARM_UP_CHANGES", Math.ceil(scale / 10)),
   uncappedChanges: changes("UNCAPPED_CHANGES", scale),
   // litecd checkpoints its log about every 36 000 changes. A shorter phase would count either a whole checkpoint or none.
@@ -68,62 +85,100 @@ export async function kubernetesRows(
   progress: Progress,
   phases: Phases = configured,
 ): Promise<Row[]> {
+  const isWriting = phases.uncappedChanges + phases.cappedChanges + phases.lowRateSeconds > 0;
+  const setup = { contenders, trace, progress, phases };
+  // Separate clusters keep the large responses of the reads out of the writes' peak memory.
+  const rows = [
+    ...(phases.historyChanges > 0 ? await historyRows(setup) : []),
+    ...(isWriting ? await writeRows(setup) : []),
+  ];
+  return rows.map((row) => ({ ...row, name: `Kubernetes: ${row.name}`, missing: "n/a" }));
+}
+
+async function writeRows({ contenders, trace, progress, phases }: Setup): Promise<Row[]> {
   const columns: Figure[][] = [];
   for (const { name, program } of contenders) {
     const figures: Figure[] = [];
-    const isWriting = phases.uncappedChanges + phases.cappedChanges + phases.lowRateSeconds > 0;
-    // Separate clusters keep the large responses of the reads out of the writes' peak memory.
-    for (const measure of [
-      ...(phases.historyChanges > 0 ? [measureHistory] : []),
-      ...(isWriting ? [measureWrites] : []),
-    ]) {
-      await using cluster = await TlsCluster.start(program);
-      for await (const found of measure({ cluster, server: await ApiServer.start(cluster, trace.changes), phases })) {
-        const [label, unit, value] = found;
-        progress(`Kubernetes: ${label}: ${name} ${value === undefined ? "n/a" : `${figure(value)} ${unit}`}`);
-        figures.push(found);
-      }
+    await using cluster = await TlsCluster.start(program);
+    const server = await ApiServer.start(cluster, trace.changes);
+    for await (const found of measureWrites({ cluster, server, phases })) {
+      const [label, unit, value] = found;
+      progress(`Kubernetes: ${label}: ${name} ${value === undefined ? "n/a" : `${figure(value)} ${unit}`}`);
+      figures.push(found);
     }
     columns.push(figures);
   }
   return (columns[0] ?? []).map(([name, unit], row) => {
     const samples = columns.map((figures) => [figures[row]?.[2]].filter((value) => value !== undefined));
-    return { name: `Kubernetes: ${name}`, unit, samples, missing: "n/a" };
+    return { name, unit, samples };
   });
 }
 
-/** Writes a history without compactions, and measures its size and the reads from the leader. */
-async function* measureHistory({ cluster, server, phases }: Run): AsyncGenerator<Figure> {
-  await server.writeConcurrently(phases.historyChanges, 0);
-  await untilQuiet(() => cluster.usage(), phases.quietSeconds);
-  const leader = await cluster.leader();
-  const { dbSize } = await cluster.status(leader);
-  yield [`size of the store with a history of ${figure(phases.historyChanges)} changes`, "MB", Number(dbSize) / 1e6];
-  const pods = server.countPods();
-  if (phases.readSeconds === 0 || pods === 0) return;
-  for (const limit of [pageKeys, 0]) {
-    const rate = await repeatRead(phases.readSeconds, async () => {
-      const listed = await server.listPods(leader, limit);
-      if (listed !== pods) throw new Error(`a list has ${listed} of ${pods} pods`);
-      return listed;
-    });
-    yield [`list of ${figure(pods)} pods, ${limit === 0 ? "unpaginated" : `in pages of ${limit}`}`, "objects/s", rate];
+/** Writes a history without compactions to each contender, and measures its size and the reads from the leader. */
+async function historyRows({ contenders, trace, progress, phases }: Setup): Promise<Row[]> {
+  const clusters: TlsCluster[] = [];
+  try {
+    const stores: Store[] = [];
+    for (const { program } of contenders) {
+      const cluster = await TlsCluster.start(program);
+      clusters.push(cluster);
+      const server = await ApiServer.start(cluster, trace.changes);
+      await server.writeConcurrently(phases.historyChanges, 0);
+      await untilQuiet(() => cluster.usage(), phases.quietSeconds);
+      const leader = await cluster.leader();
+      const megabytes = Number((await cluster.status(leader)).dbSize) / 1e6;
+      stores.push({ server, leader, megabytes, connection: await cluster.connect(leader) });
+    }
+    const rows: Row[] = [];
+    const add = (name: string, unit: Row["unit"], samples: Row["samples"]): void => {
+      const values = samples.map((column, at) => `${contenders[at]?.name} ${figure(median(column))} ${unit}`);
+      progress(`Kubernetes: ${name}: ${values.join(", ")}`);
+      rows.push({ name, unit, samples });
+    };
+    const sizes = stores.map(({ megabytes }) => [megabytes]);
+    add(`size of the store with a history of ${figure(phases.historyChanges)} changes`, "MB", sizes);
+    const pods = stores[0]?.server.countPods() ?? 0;
+    if (phases.readSeconds === 0 || pods === 0) return rows;
+    for (const limit of [pageKeys, 0]) {
+      const rates = await readInTurns(stores, phases.readSeconds, async ({ server, leader }) => {
+        const listed = await server.listPods(leader, limit);
+        if (listed !== pods) throw new Error(`a list has ${listed} of ${pods} pods`);
+        return listed;
+      });
+      add(`list of ${figure(pods)} pods, ${limit === 0 ? "unpaginated" : `in pages of ${limit}`}`, "objects/s", rates);
+    }
+    const rates = await readInTurns(stores, phases.readSeconds, (store) =>
+      store.server.catchUpOnPods(store.connection),
+    );
+    add("watch that catches up on the pods' history", "events/s", rates);
+    return rows;
+  } finally {
+    await Promise.all(clusters.map((cluster) => cluster[Symbol.asyncDispose]()));
   }
-  const connection = await cluster.connect(leader);
-  const rate = await repeatRead(phases.readSeconds, () => server.catchUpOnPods(connection));
-  yield ["watch that catches up on the pods' history", "events/s", rate];
 }
 
-/** Runs a read once as a warm-up, and then repeatedly for at least `seconds`. Resolves to the median of the items per second. */
-async function repeatRead(seconds: number, read: () => Promise<number>): Promise<number> {
-  await read();
-  const rates: number[] = [];
-  for (const endMs = performance.now() + seconds * 1000; rates.length === 0 || performance.now() < endMs; ) {
-    const startedMs = performance.now();
-    const items = await read();
-    rates.push((items / (performance.now() - startedMs)) * 1000);
+/**
+ * Repeats a read on each store for at least `seconds`, after a warm-up. The stores take turns, so that a change in the machine's speed
+ * affects all of them. Resolves to the items per second of each repetition.
+ */
+async function readInTurns(
+  stores: readonly Store[],
+  seconds: number,
+  read: (store: Store) => Promise<number>,
+): Promise<number[][]> {
+  for (const store of stores) await read(store);
+  const rates = stores.map((): number[] => []);
+  for (let turn = 0; turn < readTurns; turn++) {
+    for (const [at, store] of stores.entries()) {
+      const endMs = performance.now() + (seconds * 1000) / readTurns;
+      do {
+        const startedMs = performance.now();
+        const items = await read(store);
+        rates[at]?.push((items / (performance.now() - startedMs)) * 1000);
+      } while (performance.now() < endMs);
+    }
   }
-  return median(rates);
+  return rates;
 }
 
 async function* measureWrites(run: Run): AsyncGenerator<Figure> {
@@ -142,7 +197,7 @@ async function* measureWrites(run: Run): AsyncGenerator<Figure> {
   if (cappedChanges > 0) {
     const bytesPerSecond = members * capMegabytesPerSecond * 1e6;
     const target = {
-      writtenBytes: () => cluster.usage().writtenBytes,
+      writtenBytes: () => cluster.writtenBytes(),
       signal: cluster.signal.bind(cluster),
       pauseMsMax,
     };

@@ -120,8 +120,11 @@ export class TlsCluster {
   }
 
   usage(): Usage {
-    const pids = this.cluster.members.map(requirePid);
-    return { writtenBytes: writtenBytes(pids), cpuUs: cpuTimeUs(pids) };
+    return { writtenBytes: this.writtenBytes(), cpuUs: cpuTimeUs(this.cluster.members.map(requirePid)) };
+  }
+
+  writtenBytes(): number {
+    return writtenBytes(this.cluster.members.map(requirePid));
   }
 
   /** Returns the highest resident memory that any member has had. */
