@@ -14,7 +14,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
 
   it("shows the history of deleted keys in the Space view", async () => {
     for (const value of ["1", "2", "3"]) await fixture.put({ "space/status/a": value });
-    await fixture.put({ "space/jobs/1": "x".repeat(400) });
+    await fixture.put({ "space/jobs/1": "x".repeat(200) });
     await fixture.client.delete("space/jobs/1");
     const page = await fixture.open("/below/space/");
     await page.getByText("Space", { exact: true }).click();
@@ -22,7 +22,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await expect
       .poll(rows)
       .toEqual([
-        expect.stringMatching(/^space\/jobs\/\t0\t0 B\t4\d\d B\t2\tspace\/jobs\/1$/),
+        expect.stringMatching(/^space\/jobs\/\t0\t0 B\t2\d\d B\t2\tspace\/jobs\/1$/),
         expect.stringMatching(/^space\/status\/\t1\t\d\d B\t\d\d B\t3\t/),
         expect.stringMatching(/^Total\t1\t\d\d B\t\d\d\d B\t5/),
       ]);

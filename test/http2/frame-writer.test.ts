@@ -1,3 +1,4 @@
+/** The buffers that the frame writer hands to its socket. */
 import { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it } from "vitest";

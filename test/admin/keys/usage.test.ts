@@ -5,6 +5,7 @@ import { findHotspots } from "../../../src/admin/keys/hotspots.js";
 import { everything } from "../../../src/admin/keys/readable-keys.js";
 import { type KeyCounts, noCounts, openUsage, type Usage } from "../../../src/admin/keys/usage.js";
 import { bytes, createClient, type EtcdClient, op } from "../../../src/client/index.js";
+import { compressedBytesMin } from "../../../src/server/state/kv/compression.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { litectl } from "../../cli/captured.js";
 import { onServers } from "../../cli/commands/on-servers.js";
@@ -25,7 +26,7 @@ onServers((server) => {
     let compacted = 0n;
     for (let round = 0; round < 8; round++) {
       for (let step = 0; step < 60; step++) {
-        const [key, size] = [`k/${below(25)}`, below(3) === 0 ? undefined : below(400)];
+        const [key, size] = [`k/${below(25)}`, below(3) === 0 ? undefined : below(compressedBytesMin)];
         const { revision } = (await (size === undefined ? client.delete(key) : client.put(key, "x".repeat(size))))
           .header;
         if (revision > (log.at(-1)?.revision ?? 1n)) log.push({ revision, key, size });

@@ -1,5 +1,7 @@
 /** Tests `tree` with output to a pipe: levels, counts, sizes and sort orders. */
+import { randomBytes } from "node:crypto";
 import { expect, it } from "vitest";
+import { bytes } from "../../../src/client/index.js";
 import { onServers } from "./on-servers.js";
 import { putSampleKeys } from "./sample-keys.js";
 
@@ -31,10 +33,10 @@ onServers((server) => {
 
   it("ranks entries by their history or their changes, including deleted keys but no compacted version", async () => {
     const { client } = server;
-    for (let at = 0; at < 30; at++) await client.put("history/status/a", "x".repeat(400));
+    for (let at = 0; at < 30; at++) await client.as(bytes).put("history/status/a", randomBytes(400));
     await client.compact((await server.revisionOf("history/status/a")) ?? 0n);
     for (let at = 0; at < 9; at++) await client.put("history/beats/a", "x");
-    for (const key of ["history/jobs/1", "history/jobs/2"]) await client.put(key, "x".repeat(500));
+    for (const key of ["history/jobs/1", "history/jobs/2"]) await client.as(bytes).put(key, randomBytes(500));
     await client.delete({ prefix: "history/jobs/" });
     const lines = (await jsonLines("tree", "history/", "--sort", "history")) as Record<string, unknown>[];
     expect(lines).toMatchObject([
