@@ -117,7 +117,7 @@ export function parseConfigWith(
   }
 }
 
-/** Lowers the default response limit to an eighth of the memory, because a response needs about three times its size. */
+/** Lowers the default response limit to an eighth of the memory, because a response needs about four times its size. */
 function withinMemory(config: ServerConfig, settings: Settings, memoryLimitBytes: number): ServerConfig {
   if (memoryLimitBytes <= 0 || settings.isSet("max-txn-response-bytes")) return config;
   return { ...config, maxTxnResponseBytes: Math.min(config.maxTxnResponseBytes, Math.floor(memoryLimitBytes / 8)) };

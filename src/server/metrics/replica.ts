@@ -161,7 +161,10 @@ function responseText({ kind, result }: ObservedRead): string {
     const response = TxnResponse.fromPartial({ responses: result.response.responses });
     return `size:${TxnResponse.encode(response).finish().length}`;
   }
-  if ("list" in result) return `range_response_count:${result.items} size:${result.head.length + result.list.length}`;
+  if ("list" in result) {
+    const listBytes = result.parts?.reduce((sum, { plainBytes }) => sum + plainBytes, 0) ?? result.list.length;
+    return `range_response_count:${result.items} size:${result.head.length + listBytes}`;
+  }
   const { kvs, more, count } = "pairs" in result ? decoded(result) : result;
   const bytes = RangeResponse.encode(RangeResponse.fromPartial({ kvs: [...kvs], more, count: BigInt(count) })).finish();
   return `range_response_count:${kvs.length} size:${bytes.length}`;

@@ -25,7 +25,7 @@ import { forEachEtcdEntry } from "./kv/etcd-entries.js";
 import { attachedKeys } from "./kv/key-pages.js";
 import { keyUsage } from "./kv/key-usage.js";
 import { isLongRead } from "./kv/long-read-estimate.js";
-import { range, rangeChunk } from "./kv/range.js";
+import { range, rangeChunk, storedRange } from "./kv/range.js";
 import { ResponseBudget } from "./kv/response-budget.js";
 import { isReadOnly, readOnlyTxn } from "./kv/txn.js";
 import { estimateCost } from "./kv/txn-cost.js";
@@ -106,10 +106,10 @@ export class LocalReader implements StateReader {
     return this.#counters.appliedTerm;
   }
 
-  range(request: RangeRequest, caller: Caller = serverCaller): RangeResult {
+  range(request: RangeRequest, caller: Caller = serverCaller, form?: "stored"): RangeResult {
     return this.#store.read(() => {
       if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
-      return range(this.#store, this.#counters, request);
+      return (form === "stored" ? storedRange : range)(this.#store, this.#counters, request);
     });
   }
 

@@ -230,6 +230,8 @@ export interface EncodedRead {
   /** Number of items in the list. */
   readonly items: number;
   readonly cost?: number;
+  /** The list of a range has the pairs as they are stored. These are its consecutive parts, with their sizes before and after inflation. */
+  readonly parts?: readonly { readonly storedBytes: number; readonly plainBytes: number }[];
 }
 
 export type ReadOutcome =
@@ -285,7 +287,8 @@ export interface StateReader {
   tombstoneBytes(revision: number): number;
   appliedIndex(): number;
   appliedTerm(): number;
-  range(request: RangeRequest, caller?: Caller): RangeResult;
+  /** With "stored", the pairs are `StoredKeyValue`s, whose values may be compressed. */
+  range(request: RangeRequest, caller?: Caller, form?: "stored"): RangeResult;
   /**
    * Reads one chunk of a range in key order. The request's sort order and filters are ignored. The result has no count, because counting
    * would cost as much as scanning the whole range. A chunk with large values ends early, after `bytesMax` (default: a few megabytes).

@@ -9,8 +9,9 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import { Code, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth/auth-types.js";
+import { valueBytes } from "../state/kv/key-value-codec.js";
 import { orderLeases } from "../state/kv/long-read-estimate.js";
-import { encodePairs } from "../state/kv/range-chunks.js";
+import { encodePairs, encodeStoredPairs } from "../state/kv/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
 /**
@@ -29,10 +30,10 @@ const noFields = new Uint8Array(0);
 export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller): EncodedRead {
   switch (read.kind) {
     case "range": {
-      const { kvs, count, more, revision } = reader.range(read.request, caller);
+      const { kvs, count, more, revision } = reader.range(read.request, caller, "stored");
       assertFits(pairBytes(kvs, 0));
       const head = encode(rpc.RangeResponse, { count: BigInt(count), more });
-      return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
+      return { revision, head, ...encodeStoredPairs(kvs), items: kvs.length };
     }
     case "chunk": {
       const { pairs, more, revision } = reader.rangeChunk(read.request, caller, read.bytesMax);
@@ -109,7 +110,7 @@ function assertFits(bytes: number): void {
 }
 
 function pairBytes(pairs: readonly KeyValue[], overheadBytes: number): number {
-  return pairs.reduce((sum, { key, value }) => sum + key.length + value.length + overheadBytes, 0);
+  return pairs.reduce((sum, pair) => sum + pair.key.length + valueBytes(pair) + overheadBytes, 0);
 }
 
 function responseCount(responses: readonly rpc.ResponseOp[]): number {

@@ -14,6 +14,7 @@ import {
   encodedPairsBytes,
   encodePairs,
   firstChunkRequest,
+  partBytesMax,
   splitPairs,
 } from "../../state/kv/range-chunks.js";
 import type { RangeChunk, WholeRead } from "../../state/types.js";
@@ -166,9 +167,6 @@ export async function yieldBetweenChunks({ deps, context }: RangeCall): Promise<
   if (context.signal.aborted) throw abortError(context.signal);
 }
 
-/** Maximum bytes of key-value pairs copied into one chunk. With their length prefixes, they fit in the buffers of `produceInSpare`. */
-const chunkBytesMax = 250 * 1024;
-
 /**
  * Encodes a response as chunks. The key-value pairs in `pairs` are already encoded, so each is copied only once. `response` holds
  * all other fields.
@@ -185,13 +183,13 @@ function encodeLater(pairs: readonly Uint8Array[]): Encoded["chunks"][number] {
   return { length: encodedPairsBytes(pairs), produce: (target) => encodePairs(pairs, undefined, target) };
 }
 
-/** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */
+/** Groups key-value pairs into chunks of at most {@link partBytesMax}. A pair above that size gets its own chunk. */
 function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
   const chunks: Uint8Array[][] = [];
-  let bytes = chunkBytesMax;
+  let bytes = partBytesMax;
   for (const pair of pairs) {
     const length = plainPairBytes(pair);
-    if (bytes + length > chunkBytesMax) {
+    if (bytes + length > partBytesMax) {
       chunks.push([]);
       bytes = 0;
     }

@@ -1,10 +1,11 @@
 /** The Range RPC: waits for the read index, and runs the strategy that the planner picks. */
 
 import { type RangeRequest, RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
-import type { CallContext, Encoded } from "../../../serving/grpc/handler-types.js";
+import { type CallContext, Encoded } from "../../../serving/grpc/handler-types.js";
+import { encodePairs, splitPairs } from "../../state/kv/range-chunks.js";
 import { validateRange } from "../kv-validate.js";
 import { assertNotMoved } from "../move.js";
-import { headerAt, withEncoded } from "../types.js";
+import { headerAt } from "../types.js";
 import { readChunked } from "./chunked.js";
 import { planRange, type RangeCall, type RangeDependencies } from "./plan.js";
 import { readInline, readOnWorker, readWholeRange, type WholeRange } from "./whole.js";
@@ -42,7 +43,15 @@ export async function range(
 }
 
 function toResponse({ deps }: RangeCall, whole: WholeRange): RangeResponse | Encoded {
-  const { kvs, count, more, revision } = whole;
+  const { kvs, list, parts = [], count, more, revision } = whole;
   const fields = { header: headerAt(deps.replica, revision), kvs: [...kvs], more, count: BigInt(count) };
-  return withEncoded(RangeResponse, fields, whole);
+  if (list === undefined) return fields;
+  let end = 0;
+  // Compressed values are inflated only when they are sent.
+  const chunks = parts.map(({ storedBytes, plainBytes: length }) => {
+    const stored = list.subarray(end, (end += storedBytes));
+    const produce = (target?: Uint8Array): Uint8Array => encodePairs([...splitPairs(stored)], undefined, target);
+    return length === storedBytes ? stored : { length, produce };
+  });
+  return new Encoded([RangeResponse.encode(fields).finish(), ...chunks]);
 }

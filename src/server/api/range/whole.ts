@@ -1,13 +1,11 @@
 /** The inline and worker strategies, which read a whole range in one step. */
 import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
-import type { EncodedList, RangeResult } from "../../state/types.js";
+import type { EncodedRead, RangeResult } from "../../state/types.js";
 import { measureRead, runOnWorker } from "../local-reads.js";
 import { planWholeRange, type RangeCall } from "./plan.js";
 
-export interface WholeRange extends RangeResult {
-  /** If the range thread did the read, the key-value pairs are encoded here, and `kvs` is empty. */
-  readonly list?: EncodedList;
-}
+/** If the range thread did the read, the key-value pairs are in `list`, and `kvs` is empty. */
+export type WholeRange = RangeResult & Partial<Pick<EncodedRead, "list" | "parts">>;
 
 export function readInline(call: RangeCall): WholeRange {
   const { deps, request, caller } = call;
@@ -19,7 +17,7 @@ export async function readOnWorker(call: RangeCall): Promise<WholeRange> {
   const result = await runOnWorker(call, { kind: "range", request: call.request });
   if (result === undefined) return readInline(call);
   const { count, more } = RangeResponse.decode(result.head);
-  return { kvs: [], list: result.list, count: Number(count), more, revision: result.revision };
+  return { ...result, kvs: [], count: Number(count), more };
 }
 
 /** Plans and runs a read that must be done in one step. */

@@ -1,11 +1,19 @@
 /** Reads large ranges in chunks. Decides where each chunk starts and how many keys it has, and encodes the chunk's key-value pairs. */
 
+import { encoded } from "../../../../proto/encoded.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../../base/keys/keys.js";
 import { varintBytes } from "../../../base/varint.js";
-import type { ChunkPosition, RangeChunk } from "../types.js";
-import { decodeKey, keyFieldBytes, plainPairBytes, writePlainPair } from "./key-value-codec.js";
+import type { ChunkPosition, EncodedRead, RangeChunk } from "../types.js";
+import {
+  decodeKey,
+  encodeWithValue,
+  keyFieldBytes,
+  plainPairBytes,
+  type StoredKeyValue,
+  writePlainPair,
+} from "./key-value-codec.js";
 
 /**
  * Maximum number of keys per chunk. The limit applies even to small keys, because a client's decoded objects take many times more memory
@@ -109,6 +117,28 @@ export function encodedPairsBytes(pairs: readonly Uint8Array[]): number {
     size += 1 + varintBytes(length) + length;
   }
   return size;
+}
+
+/** Maximum bytes of key-value pairs in one part of a response. With their length prefixes, they fit in the buffers of `produceInSpare`. */
+export const partBytesMax: number = 250 * 1024;
+
+/** Encodes a `kvs` field whose values stay compressed. A pair above {@link partBytesMax} gets its own part. */
+export function encodeStoredPairs(kvs: readonly StoredKeyValue[]): Pick<EncodedRead, "list" | "parts"> {
+  const parts: { storedBytes: number; plainBytes: number }[] = [];
+  const list = encoded((writer) => {
+    for (const kv of kvs) {
+      const pair = encodeWithValue(kv, kv);
+      const plainBytes = encodedPairsBytes([pair]);
+      let part = parts.at(-1);
+      if (part === undefined || part.plainBytes + plainBytes > partBytesMax)
+        parts.push((part = { storedBytes: 0, plainBytes: 0 }));
+      part.storedBytes += 1 + varintBytes(pair.length) + pair.length;
+      part.plainBytes += plainBytes;
+      writer.uint32(kvsTag).bytes(pair);
+    }
+    return writer;
+  });
+  return { list, parts };
 }
 
 /** Splits an encoded `kvs` field, and yields each key-value pair without decoding it. */

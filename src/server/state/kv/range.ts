@@ -9,16 +9,18 @@ import type { RangeChunk, RangeResult } from "../types.js";
 import {
   comparePairKeys,
   decodeKey,
-  decodePair,
   decodeStored,
   encodeWithValue,
+  inflated,
   noBytes,
   plainPairBytes,
+  type StoredKeyValue,
 } from "./key-value-codec.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
 import { ResponseBudget } from "./response-budget.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
 import type { Filter, Scan, ScanOrder } from "./scan-sql.js";
+import { valueComparator } from "./value-order.js";
 
 /** The range of revisions that can be read: from `compactRevision` (-1 if the store was never compacted) to the latest `revision`. */
 export interface ReadableRevisions {
@@ -34,6 +36,17 @@ const unlimited = new ResponseBudget(Number.POSITIVE_INFINITY);
 
 /** Throws WireError FutureRev or Compacted. The result is incomplete if it exceeds the budget. */
 export function range(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: RangeRequest,
+  budget: ResponseBudget = unlimited,
+): RangeResult {
+  const result = storedRange(store, readable, request, budget);
+  return { ...result, kvs: result.kvs.map(inflated) };
+}
+
+/** Like {@link range}, but leaves the values compressed. Inflated, the values of a small store can fill the memory. */
+export function storedRange(
   store: StateSource,
   readable: ReadableRevisions,
   request: RangeRequest,
@@ -134,7 +147,7 @@ function getOne(
 ): RangeResult {
   const found = store.tables.scanner.latestOne(key);
   if (found === undefined) return { kvs: [], count: 0, more: false, revision };
-  return { kvs: budget.charge([decodePair(found.kv)]), count: 1, more: false, revision };
+  return { kvs: budget.charge([decodeStored(found.kv)]), count: 1, more: false, revision };
 }
 
 /**
@@ -160,12 +173,14 @@ function throwOutOfOrder(): never {
 
 /** The key-value pairs of one interval at one revision. */
 interface PairSource {
-  /** Returns up to `rowsMax` pairs in the given order. -1 means no limit. */
+  /** Returns up to `rowsMax` pairs in the given order, with their values as stored. -1 means no limit. */
   fetch(order: ScanOrder, rowsMax: number): readonly KeyValue[];
   /** Whether `fetch` can sort by fields other than the key. */
   readonly sorts: boolean;
   /** Whether `fetch` applies the revision filters. */
   readonly filters: boolean;
+  /** Whether a budget limits the original size of the pairs that `fetch` returns. */
+  readonly isBounded: boolean;
   /** Returns at most `limit` encoded pairs in key order. Ends with the pair that reaches `bytesMax`. */
   chunk(limit: number, bytesMax: number): Chunk;
   count(): number;
@@ -183,6 +198,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
   return {
     sorts: true,
     filters: true,
+    isBounded: budget !== unlimited,
     fetch: (order, rowsMax) => {
       const scan = budget.bound({ interval, order, filter, rowsMax });
       return budget.charge(values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly));
@@ -205,10 +221,11 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest,
   return {
     sorts: false,
     filters: false,
+    isBounded: budget !== unlimited,
     fetch: (order, rowsMax) => {
       const scan = budget.bound({ interval, order, filter: undefined, rowsMax });
       // Values count even if they are dropped, because the scan has counted them.
-      const kvs = budget.charge(scanner.past(scan, bound).map(values ? decode : ({ kv }) => decodeStored(kv)));
+      const kvs = budget.charge(scanner.past(scan, bound).map(decode));
       return values ? kvs : kvs.map(fromKeyOnly);
     },
     chunk: (limit, bytesMax) => {
@@ -264,7 +281,7 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
       compare: undefined,
     };
   }
-  const compare = comparator(sortTarget, descending ? -1 : 1);
+  const compare = comparator(sortTarget, descending ? -1 : 1, source);
   return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, compare };
 }
 
@@ -287,7 +304,11 @@ function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "versio
 }
 
 /** Ties stay in key order, because the sort is stable and its input is in key order. */
-function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue, b: KeyValue) => number {
+function comparator(
+  target: RangeRequest_SortTarget,
+  sign: 1 | -1,
+  { isBounded }: PairSource,
+): (a: KeyValue, b: KeyValue) => number {
   switch (target) {
     case RangeRequest_SortTarget.CREATE:
       return (a, b) => sign * Number(a.createRevision - b.createRevision);
@@ -295,8 +316,10 @@ function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue
       return (a, b) => sign * Number(a.modRevision - b.modRevision);
     case RangeRequest_SortTarget.VERSION:
       return (a, b) => sign * Number(a.version - b.version);
-    case RangeRequest_SortTarget.VALUE:
-      return (a, b) => sign * Buffer.compare(a.value, b.value);
+    case RangeRequest_SortTarget.VALUE: {
+      const compare = valueComparator(isBounded ? Number.POSITIVE_INFINITY : undefined);
+      return (a, b) => sign * compare(a, b);
+    }
     case RangeRequest_SortTarget.KEY:
       return (a, b) => sign * Buffer.compare(a.key, b.key);
   }
@@ -331,8 +354,8 @@ function storedForm({ kv }: StoredRevision): Uint8Array {
   return kv;
 }
 
-function decode({ kv }: StoredRevision): KeyValue {
-  return decodePair(kv);
+function decode({ kv }: StoredRevision): StoredKeyValue {
+  return decodeStored(kv);
 }
 
 function encodeKeyOnly(kv: KeyOnly): Uint8Array {

@@ -1,11 +1,14 @@
 /** Long ranges that need all keys at once (counts, sorts, filters) run on a worker thread and still read at one revision. */
 import { afterEach, describe, expect, it } from "vitest";
+import { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { RangeResponse, type RangeStreamResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../../proto/status.js";
 import type { Caller } from "../../../../src/server/state/auth/auth-types.js";
 import type { ReadOutcome, WholeRead } from "../../../../src/server/state/types.js";
 import { encodeRead } from "../../../../src/server/workers/encoded-responses.js";
 import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
+import { compressible } from "../../../support/compressible.js";
+import { openCompressing } from "../../state/compression/compressing-fixture.js";
 import { useFixtures } from "../fixture.js";
 import { like, op, put, range, text, times, txn } from "../wire.js";
 
@@ -54,6 +57,27 @@ describe("a long range that needs all keys at once", () => {
       expect(response.kvs).toEqual(kvs);
     }
     expect(workerReads).toHaveLength(3);
+  });
+
+  it("inflates the worker thread's compressed values part by part", async () => {
+    const { services, context, replica } = await openFilled();
+    const state = openCompressing();
+    for (let n = 0; n < 200; n++)
+      state.put(keyAt(n), n % 50 < 10 ? "plain" : compressible(n, n === 77 ? 400_000 : 9000));
+    const readOnWorker = (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome) => void): void =>
+      done({ kind: "read", result: encodeRead(state.reader, read, caller) });
+    Object.assign(replica.state, { readOnWorker });
+    const request = range("k", "l", { sortTarget: 4 });
+    const expected = state.reader.range(request).kvs.map((kv) => text(KeyValue.encode(kv).finish()));
+    const response = await services.kv.rangeEncoded(request, context());
+    expect(response instanceof Encoded && response.chunks.filter((chunk) => "produce" in chunk).length).toBeGreaterThan(
+      5,
+    );
+    const streamed: KeyValue[] = [];
+    for await (const chunk of services.kv.rangeStream(request, context()))
+      streamed.push(...(chunk.rangeResponse?.kvs ?? []));
+    for (const kvs of [merged(response).kvs, streamed])
+      expect(kvs.map((kv) => text(KeyValue.encode(kv).finish()))).toEqual(expected);
   });
 
   it("returns keys and count from one revision despite concurrent writes", async () => {

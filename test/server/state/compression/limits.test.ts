@@ -2,10 +2,12 @@
 import { describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../../proto/status.js";
+import { serverCaller } from "../../../../src/server/state/auth/auth-types.js";
 import type { StateOptions } from "../../../../src/server/state/file/open-state.js";
 import { plainPair } from "../../../../src/server/state/kv/key-value-codec.js";
 import { Scanner } from "../../../../src/server/state/kv/range-scan.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
+import { encodeRead } from "../../../../src/server/workers/encoded-responses.js";
 import { bytes, compare, del, failure, memberId, op, range, txn } from "../state-fixture.js";
 import { type CompressingFixture, openCompressing } from "./compressing-fixture.js";
 
@@ -43,6 +45,18 @@ describe.each<[string, (fixture: CompressingFixture) => void]>([
     for (const scan of scans) {
       expect(scan.mock.results.map(({ value }) => (value as unknown[]).length)).toEqual([4]);
       scan.mockRestore();
+    }
+  });
+
+  it("a sorted or filtered range stays compressed until it is sent", () => {
+    const { reader } = filled();
+    for (const revision of [0n, BigInt(keyCount + 1)]) {
+      for (const options of [{ sortOrder: 2, sortTarget: 3 }, { sortTarget: 4 }, { minModRevision: 3n }] as const) {
+        const request = range("k", "l", { revision, ...options });
+        const { list, parts = [] } = encodeRead(reader, { kind: "range", request }, serverCaller);
+        expect(list.length).toBeLessThan(mebibyte / 4);
+        expect(parts.map(({ plainBytes }) => plainBytes >> 20)).toEqual(reader.range(request).kvs.map(() => 1));
+      }
     }
   });
 
