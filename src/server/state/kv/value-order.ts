@@ -1,20 +1,22 @@
 /** Compares the original values of stored pairs, in bounded memory. */
 import { inflated, type StoredKeyValue, valueBytes } from "./key-value-codec.js";
 
-/** Of a value that does not fit in the memory of a sort, only this many bytes are kept. They decide most comparisons. */
+/** Once the cache is full, only this many bytes of each further value are cached. They are enough for most comparisons. */
 const headBytes = 256;
 
-/** Returns a comparison for one sort, which keeps up to `keptBytesMax` of inflated values. */
-export function valueComparator(keptBytesMax: number = 32 * 2 ** 20): (a: StoredKeyValue, b: StoredKeyValue) => number {
-  const kept = new Map<StoredKeyValue, Uint8Array>();
-  let spareBytes = keptBytesMax;
+/** Returns a comparison for one sort, which caches up to `cachedBytesMax` of inflated values. */
+export function valueComparator(
+  cachedBytesMax: number = 32 * 2 ** 20,
+): (a: StoredKeyValue, b: StoredKeyValue) => number {
+  const cache = new Map<StoredKeyValue, Uint8Array>();
+  let spareBytes = cachedBytesMax;
   const beginning = (kv: StoredKeyValue): Uint8Array => {
-    const known = kv.compressed === undefined ? kv.value : kept.get(kv);
+    const known = kv.compressed === undefined ? kv.value : cache.get(kv);
     if (known !== undefined) return known;
     const { value } = inflated(kv);
     spareBytes -= value.length;
     const part = spareBytes >= 0 ? value : Buffer.from(value.subarray(0, headBytes));
-    kept.set(kv, part);
+    cache.set(kv, part);
     return part;
   };
   return (a, b) => {
