@@ -1,9 +1,7 @@
 /**
- * Implements `--force-new-cluster` and its safety checks. The flag is ignored if the previous start also used it, and is refused while the
- * other members have a quorum. The Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
+ * Implements `--force-new-cluster`. The flag is ignored if the previous start also used it. The safety checks are in force-checks.ts, and
+ * the Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
  */
-import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
-import { unlessAborted } from "../../base/async/abort.js";
 import { systemRandom } from "../../runtime/clock.js";
 import {
   forcedOrigin,
@@ -13,27 +11,12 @@ import {
   writeOriginRecord,
 } from "../peer/origin.js";
 import type { PeerOptions } from "../peer/types.js";
-import { majority } from "../raft/membership.js";
-import type { Identity } from "../raft-log/types.js";
-import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
+import { forceNewCluster, forciblyRemovedMembers } from "../state/file/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import type { BootstrapOptions } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
+import { checkBeforeForcing } from "./force-checks.js";
 import { clearLostEntries } from "./lost-entries-record.js";
-
-/** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
-const requestTimeoutMs = 2000;
-
-/** Thrown when `--force-new-cluster` is refused because the other members still have a quorum. Nothing was changed. */
-export class ForceRefused extends Error {
-  override readonly name = "ForceRefused";
-  readonly reason = "forceRefused";
-  /**
-   * The systemd unit does not restart litecd after this exit code. If litecd kept restarting with the flag, it would force a new cluster as
-   * soon as the other members briefly lost their quorum.
-   */
-  readonly exitCode = 2;
-}
 
 /** Calls {@link force}, unless the previous start also had the flag. */
 export async function forceOnce(
@@ -60,9 +43,7 @@ export async function force(
   const { logger } = options;
   const { log, state } = openStores(durable);
   try {
-    const { identity, entries } = log.initial;
-    const known = [...state.reader.members(), ...peerAddressesIn(entries)];
-    await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...seedUrls]);
+    await checkBeforeForcing(options, { initial: log.initial, state: state.reader }, seedUrls);
     const forgotten = forceNewCluster(log, state.reader);
     clearLostEntries(durable.dir);
     // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
@@ -86,69 +67,6 @@ export async function recordForceFlag(dir: string, isSet: boolean): Promise<Orig
   const record = { origin: stored.origin, forceFlagUsed: isSet };
   await writeOriginRecord(dir, record);
   return record;
-}
-
-/** Views of the cluster, keyed by the peer URL that returned them. */
-type Views = ReadonlyMap<string, ClusterViewAnswer>;
-
-async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
-  const first = await fetchViews(options, identity, urls);
-  // Also query any new peer URLs in the responses. Members may have been added, or may have changed their URLs, while this member was down.
-  const listed = [...first.values()].flatMap(({ members, connected }) =>
-    peerUrlsExcept(identity, [...members, ...connected.map(({ id, url }) => ({ id, peerUrls: [url] }))]),
-  );
-  const unqueried = listed.filter((url) => !urls.includes(url));
-  const views: Views = new Map([...first, ...(await fetchViews(options, identity, unqueried))]);
-  for (const { members } of views.values()) {
-    const voters = members.filter(({ learner }) => !learner);
-    const running = voters.filter((voter) => voter.id !== identity.memberId && hasResponded(voter, views));
-    if (running.length < majority(voters.length)) continue;
-    const names = running.map(({ id, name, peerUrls }) => `${name || id.toString(16)} (${peerUrls.join(",")})`);
-    throw new ForceRefused(
-      `refusing --force-new-cluster: the other members still have a quorum, and their writes would be lost. ` +
-        `Running: ${names.join(", ")}. Remove the flag if it is set, or stop those members first if you want to discard their data`,
-    );
-  }
-  if (views.size === 0) return;
-  options.logger.warn(
-    "--force-new-cluster is removing members that are still running; writes that this member has not received will be lost",
-    {
-      "peer-urls": [...views.keys()],
-    },
-  );
-}
-
-/** A member that has moved is recognized by its id. An earlier release does not report its id. */
-function hasResponded({ id, peerUrls }: MemberRecord, views: Views): boolean {
-  return [...views].some(([url, { process }]) => (process === undefined ? peerUrls.includes(url) : process.id === id));
-}
-
-/**
- * Asks each peer URL for its view of the cluster. Skips URLs that belong to another cluster. Also skips URLs that do not respond, which is
- * normal for lost members.
- */
-async function fetchViews(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
-  const { requestPeer, logger, signal } = options;
-  const request: Question = { kind: { $case: "clusterView", value: {} } };
-  const views = new Map<string, ClusterViewAnswer>();
-  const queries = [...new Set(urls)].map(async (url) => {
-    try {
-      const { kind } = await requestPeer(url, request, { timeoutMs: requestTimeoutMs });
-      if (kind?.$case === "clusterView" && kind.value.clusterId === clusterId) views.set(url, kind.value);
-    } catch (error) {
-      logger.info("a member of the old cluster did not respond", { "peer-url": url, error });
-    }
-  });
-  await unlessAborted(Promise.all(queries), signal);
-  signal.throwIfAborted();
-  return views;
-}
-
-function peerUrlsExcept(
-  { memberId }: Identity,
-  members: readonly { readonly id: bigint; readonly peerUrls: readonly string[] }[],
-): readonly string[] {
-  return members.filter(({ id }) => id !== memberId).flatMap(({ peerUrls }) => peerUrls);
 }
 
 /**
