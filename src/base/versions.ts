@@ -7,7 +7,20 @@ export const serverVersion = "3.7.0";
  * The member version: the version of the storage format and peer protocol, as x.y.0. Members use it to negotiate the cluster version, and
  * clients never see it. The first litecd releases have member version 3.7. CONTRIBUTING.md explains when to increase it.
  */
-export const memberVersion = "3.9.0";
+export const memberVersion = "3.10.0";
+
+/** The first member version of each feature that must wait until all members support it. */
+const featureVersions = {
+  /** Applying an old log entry depends on this row. */
+  timeMarks: "3.8",
+  /** The handshake cannot refuse the last builds of 3.8, which report release 1.2. Any compressed write would stop them. */
+  compression: "3.9",
+} as const;
+
+/** Whether all members of a cluster with this version support a feature. False while the version is undecided. */
+export function allowsFeature(clusterVersion: string | undefined, feature: keyof typeof featureVersions): boolean {
+  return clusterVersion !== undefined && compareVersions(clusterVersion, featureVersions[feature]) >= 0;
+}
 
 /** Version of this package. A test checks that it matches package.json. */
 export const litecdVersion = "1.2.0-dev";

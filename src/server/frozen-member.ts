@@ -74,7 +74,7 @@ function frozenReplica(state: StateReader): Replica {
   };
   const maintenance = refusing("defragment", "openSnapshot", "hashKv", "hashAll", "compactionFinished");
   return {
-    ...refusing("propose", "proposeAsLeader", "downgradeObstacles"),
+    ...refusing("propose", "proposeAsLeader"),
     state,
     status: () => ({ ...status, role: "leader", learner: false }),
     linearizableRead: done,

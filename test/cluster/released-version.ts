@@ -10,7 +10,10 @@ import type { Program } from "../support/member.js";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
 /** The last release with the previous member version. Rolling upgrades and downgrades are tested with it. */
-export const previousCommit = "7b3b04305edd41ef656d660b55f8f0b4bd2d2f4c";
+export const previousCommit = "0c53fa8d00e9033d11633bffe8ca4e66be2c5d94";
+
+/** The last release without compression, whose chart does not require the spread of members. */
+export const lastPlainCommit = "7b3b04305edd41ef656d660b55f8f0b4bd2d2f4c";
 
 /** The first release with continuous backup, and with the Helm chart, in version 1.1. */
 export const firstBackupCommit = "1548cd9e6b30dcaac75bbb51aafa5276594adae8";
@@ -21,6 +24,7 @@ export const releasedCommits = [
   "084324b660567584406185db471c704d5be6ad1e",
   "ebcdee7d9a566986bc5b11286f299b89476effb3",
   firstBackupCommit,
+  lastPlainCommit,
   previousCommit,
 ];
 

@@ -224,7 +224,7 @@ describe.skipIf(!hasReleasedCommits)(area, () => {
     await expectRefused(
       outdated,
       released,
-      /incompatible with current running cluster: the cluster's member version is 3\.9\.0/,
+      /incompatible with current running cluster: the cluster's member version is 3\.10\.0/,
     );
     await start(outdated);
   });

@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, describe, expect, it } from "vitest";
-import { hasReleasedCommits, previousCommit } from "../cluster/released-version.js";
+import { hasReleasedCommits, lastPlainCommit } from "../cluster/released-version.js";
 import { hasNamespaces } from "../support/network/namespaces.js";
 import { isInPath } from "../support/programs.js";
 import { blocks, hasHelm } from "./chart.js";
@@ -116,7 +116,7 @@ describe.skipIf(!hasHelm || !hasNamespaces || !isInPath("kube-scheduler"))(
     });
 
     it.skipIf(!hasReleasedCommits)("refuses to require the spread of members that share a node", async () => {
-      const input = execFileSync("git", ["archive", `${previousCommit}:deploy/helm`]);
+      const input = execFileSync("git", ["archive", `${lastPlainCommit}:deploy/helm`]);
       execFileSync("tar", ["--extract", "--directory", cluster.cwd], { input });
       await addNodes("a1 a2");
       // That chart cannot request a claim without a class, so it reuses the claims of this one.

@@ -8,7 +8,6 @@ import { LeaseValidator } from "../checkers/lease-validators.js";
 import { LockValidator } from "../checkers/lock-validator.js";
 import { HistoryChecks } from "./checks/history-checks.js";
 import { name, RaftChecks } from "./checks/raft-checks.js";
-import { storedSavings } from "./checks/state-checks.js";
 import { call } from "./clients/call.js";
 import { type ClientContext, type ClientCounts, KvClient } from "./clients/kv-client.js";
 import { LeaseClient } from "./clients/lease-client.js";
@@ -19,7 +18,7 @@ import { SimCluster } from "./cluster/cluster.js";
 import { Joins } from "./cluster/joins.js";
 import type { SimMember } from "./cluster/member.js";
 import { type FaultKind, faultKinds, Nemesis, operatorFaults } from "./cluster/nemesis.js";
-import { Operator, plainVersion } from "./cluster/operator.js";
+import { Operator } from "./cluster/operator.js";
 import { type Tuning, tune } from "./cluster/tuning.js";
 import { disk, resetFiles } from "./disk/virtual-fs.js";
 import { Network } from "./world/network.js";
@@ -86,9 +85,6 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   await setImmediate();
   return { ...run.result(), violation };
 }
-
-const isInflated = ({ dir, parts, damaged }: SimMember): boolean =>
-  parts === undefined || damaged || storedSavings(`${dir}/${parts.state.file}`).every((bytes) => bytes === 0);
 
 class Run {
   readonly world: World;
@@ -212,7 +208,6 @@ class Run {
     await this.recover();
     await this.endClients();
     this.checkDenied();
-    if (this.tuning.hasDowngrades === true) await this.checkInflation();
     await this.checkLeaks();
   }
 
@@ -362,16 +357,6 @@ class Run {
       if (finding !== undefined) throw new Violation(`lease ${finding.problem}`, finding.detail);
       return this.leases.alive.length === 0;
     });
-  }
-
-  /** Checks that a downgrade leaves no compressed value on any member, whatever the earlier ones and the faults have left. */
-  private async checkInflation(): Promise<void> {
-    await this.until("the downgrade", settleMs, async () => {
-      await this.operator.downgrade(true);
-      const state = this.cluster.leader?.parts?.replica.state;
-      return state?.clusterVersion() === plainVersion && state.downgradeTarget() !== undefined;
-    });
-    await this.until("the inflation", settleMs, () => this.cluster.current.every(isInflated));
   }
 
   /** Checks that no streams, events or proposals remain after the clients have disconnected. */

@@ -50,7 +50,6 @@ it(`the simulator finds no violation in ${chosen.length} seeds`, {
     "compressed entries",
     "downgrade ok",
     "upgrade ok",
-    "inflation steps",
   ];
   for (const what of rare) expect(tally(what), what).toBeGreaterThan(0);
 });

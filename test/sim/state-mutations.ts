@@ -4,19 +4,7 @@ import type { Mutation } from "./mutations.js";
 const writer = "src/server/state/index/writer.ts";
 const connection = "src/server/state/file/state-file-connection.ts";
 
-const compression = "src/server/replica/command-compression.ts";
-
 export const stateMutations: readonly Mutation[] = [
-  {
-    name: "compressed-after-downgrade",
-    finds: ["cluster version"],
-    seeds: 20,
-    finder: 3,
-    minutes: 2,
-    bug: "the leader appends a compressed command from a follower that has not applied the lower cluster version",
-    only: ["downgrade", "delay"],
-    patches: [{ file: compression, find: "this.isAllowed() || !", replace: "true || !" }],
-  },
   {
     name: "merge-skips-key",
     finds: ["key index", "state machine"],

@@ -41,9 +41,6 @@ export interface Question {
     | //
     /** Earlier releases respond with "unknown method". */
     { $case: "backup"; value: BackupQuestion }
-    | //
-    /** Since member version 3.9. */
-    { $case: "downgradeCheck"; value: DowngradeCheckQuestion }
     | undefined;
 }
 
@@ -59,7 +56,6 @@ export interface Answer {
     | { $case: "ca"; value: CaAnswer }
     | { $case: "space"; value: SpaceAnswer }
     | { $case: "backup"; value: BackupState }
-    | { $case: "downgradeCheck"; value: DowngradeCheckAnswer }
     | undefined;
 }
 
@@ -213,15 +209,6 @@ export interface SpaceAnswer {
   defragmenting: boolean;
 }
 
-/** Asks whether a member has the space to inflate its values. */
-export interface DowngradeCheckQuestion {
-}
-
-export interface DowngradeCheckAnswer {
-  /** What the member lacks, as the rest of a sentence that starts with its name. Empty if it has the space. */
-  obstacle: string;
-}
-
 /** Requests a member's state of continuous backup. */
 export interface BackupQuestion {
   /** As in litecdpb.BackupStatusRequest. */
@@ -300,9 +287,6 @@ export const Question: MessageFns<Question> = {
         break;
       case "backup":
         BackupQuestion.encode(message.kind.value, writer.uint32(98).fork()).join();
-        break;
-      case "downgradeCheck":
-        DowngradeCheckQuestion.encode(message.kind.value, writer.uint32(106).fork()).join();
         break;
     }
     return writer;
@@ -417,14 +401,6 @@ export const Question: MessageFns<Question> = {
             message.kind = { $case: "backup", value: BackupQuestion.decode(reader, reader.uint32()) };
             continue;
           }
-          case 13: {
-            if (tag !== 106) {
-              break;
-            }
-
-            message.kind = { $case: "downgradeCheck", value: DowngradeCheckQuestion.decode(reader, reader.uint32()) };
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -515,12 +491,6 @@ export const Question: MessageFns<Question> = {
         }
         break;
       }
-      case "downgradeCheck": {
-        if (object.kind?.value !== undefined && object.kind?.value !== null) {
-          message.kind = { $case: "downgradeCheck", value: DowngradeCheckQuestion.fromPartial(object.kind.value) };
-        }
-        break;
-      }
     }
     return message;
   },
@@ -562,9 +532,6 @@ export const Answer: MessageFns<Answer> = {
         break;
       case "backup":
         BackupState.encode(message.kind.value, writer.uint32(82).fork()).join();
-        break;
-      case "downgradeCheck":
-        DowngradeCheckAnswer.encode(message.kind.value, writer.uint32(90).fork()).join();
         break;
     }
     return writer;
@@ -663,14 +630,6 @@ export const Answer: MessageFns<Answer> = {
             message.kind = { $case: "backup", value: BackupState.decode(reader, reader.uint32()) };
             continue;
           }
-          case 11: {
-            if (tag !== 90) {
-              break;
-            }
-
-            message.kind = { $case: "downgradeCheck", value: DowngradeCheckAnswer.decode(reader, reader.uint32()) };
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -746,12 +705,6 @@ export const Answer: MessageFns<Answer> = {
       case "backup": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "backup", value: BackupState.fromPartial(object.kind.value) };
-        }
-        break;
-      }
-      case "downgradeCheck": {
-        if (object.kind?.value !== undefined && object.kind?.value !== null) {
-          message.kind = { $case: "downgradeCheck", value: DowngradeCheckAnswer.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -2451,104 +2404,6 @@ export const SpaceAnswer: MessageFns<SpaceAnswer> = {
     message.paused = object.paused ?? false;
     message.wantsDefragmentation = object.wantsDefragmentation ?? false;
     message.defragmenting = object.defragmenting ?? false;
-    return message;
-  },
-};
-
-function createBaseDowngradeCheckQuestion(): DowngradeCheckQuestion {
-  return {};
-}
-
-export const DowngradeCheckQuestion: MessageFns<DowngradeCheckQuestion> = {
-  encode(_: DowngradeCheckQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): DowngradeCheckQuestion {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseDowngradeCheckQuestion();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<DowngradeCheckQuestion>, I>>(base?: I): DowngradeCheckQuestion {
-    return DowngradeCheckQuestion.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<DowngradeCheckQuestion>, I>>(_: I): DowngradeCheckQuestion {
-    const message = createBaseDowngradeCheckQuestion();
-    return message;
-  },
-};
-
-function createBaseDowngradeCheckAnswer(): DowngradeCheckAnswer {
-  return { obstacle: "" };
-}
-
-export const DowngradeCheckAnswer: MessageFns<DowngradeCheckAnswer> = {
-  encode(message: DowngradeCheckAnswer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.obstacle !== "") {
-      writer.uint32(10).string(message.obstacle);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): DowngradeCheckAnswer {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseDowngradeCheckAnswer();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.obstacle = reader.string();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<DowngradeCheckAnswer>, I>>(base?: I): DowngradeCheckAnswer {
-    return DowngradeCheckAnswer.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<DowngradeCheckAnswer>, I>>(object: I): DowngradeCheckAnswer {
-    const message = createBaseDowngradeCheckAnswer();
-    message.obstacle = object.obstacle ?? "";
     return message;
   },
 };

@@ -6,7 +6,7 @@ import {
   HealthCheckResponse_ServingStatus as Serving,
 } from "../../../proto/gen/etcd/health.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { Code, status, WireError } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import { onAbort } from "../../base/async/abort.js";
 import { abortError } from "../../base/async/cancellation.js";
 import { WakeUp } from "../../base/async/wake-up.js";
@@ -216,7 +216,6 @@ async function downgrade(
       return { header: headerNow(replica), version: clusterVersion(deps) };
     case rpc.DowngradeRequest_DowngradeAction.ENABLE: {
       const target = await validateDowngrade(deps, request.version, context);
-      await deps.accounts?.beforeDowngrade(context);
       return proposeDowngrade(deps, { ...request, version: target }, context);
     }
     case rpc.DowngradeRequest_DowngradeAction.CANCEL:
@@ -250,12 +249,7 @@ async function validateDowngrade(deps: GuardedDependencies, text: string, { sign
   const isOneBelow = target === fullVersion({ major: current.major, minor: current.minor - 1 });
   if (!isOneBelow || !versionFits(memberVersion, target)) throw new WireError(status.InvalidDowngradeTargetVersion);
   if (deps.replica.state.downgradeTarget() !== undefined) throw new WireError(status.DowngradeInProcess);
-  await deps.replica.maintenance.commitState();
-  const obstacles = await deps.replica.downgradeObstacles();
-  if (obstacles.length === 0) return target;
-  const advice = "compact or delete keys, add disk space, or raise --quota-backend-bytes";
-  const message = `cannot downgrade: the older release stores values uncompressed, so ${obstacles.join(", and ")}; ${advice}`;
-  throw new WireError({ code: Code.FAILED_PRECONDITION, message });
+  return target;
 }
 
 /** Returns the cluster version as reported to clients, in the `major.minor` form of etcd 3.6 and later. */

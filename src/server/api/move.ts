@@ -1,6 +1,5 @@
 /** The Move service, a litecd extension, and the checks by which a cluster that has moved refuses to act as if it were current. */
 import { Code, movedStatus, moveMetadataKey, WireError } from "../../../proto/status.js";
-import { compareVersions } from "../../base/versions.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { CallOptions } from "./call-options.js";
@@ -14,8 +13,6 @@ export function createMove({ replica, guard }: GuardedDependencies): MoveHandler
     markMoved: async ({ alarmId, destination, dryRun }, context) => {
       await replica.linearizableRead(context);
       await guard.admin(context);
-      if (compareVersions(replica.state.clusterVersion() ?? "0", "3.9.0") < 0)
-        throw new WireError({ code: Code.UNIMPLEMENTED, message: "a member runs a release before 1.2.0" });
       if (destination === "" || destination.length > destinationLengthMax)
         throw new WireError({
           code: Code.INVALID_ARGUMENT,

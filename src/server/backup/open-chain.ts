@@ -4,7 +4,6 @@ import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
 import type { LeaderNotes } from "../../backup/format/snapshot.js";
 import { memberVersion } from "../../base/versions.js";
-import { supportsCompression } from "../state/kv/compression.js";
 import type { LogPosition } from "./log-segments.js";
 import type { SafePoint } from "./progress.js";
 import { ReadBack } from "./read-back.js";
@@ -39,8 +38,8 @@ export class OpenChain {
   readonly #cancelUploads: () => void;
   /** The index that the backup must reach before the reported problems count as resolved. */
   #repairedAt = 0;
-  /** Entries up to this index may be compressed, even if no snapshot was stored while the cluster version allowed that. */
-  #compressedUntil: number;
+  /** Entries up to this index may need this member version, even if no snapshot was stored while the cluster had it. */
+  #newerUntil: number;
 
   constructor(options: ShipperOptions, cancelUploads: () => void) {
     this.#options = options;
@@ -48,7 +47,7 @@ export class OpenChain {
     this.term = options.replica.status().term;
     this.schedule = new SnapshotSchedule(options.config, options.clock);
     const { replica } = options;
-    this.#compressedUntil = replica.state.downgradeTarget() === undefined ? 0 : replica.status().appliedIndex;
+    this.#newerUntil = replica.state.downgradeTarget() === undefined ? 0 : replica.status().appliedIndex;
   }
 
   get isLeader(): boolean {
@@ -67,18 +66,18 @@ export class OpenChain {
     return this.schedule.isDue || this.unprovenIndex !== undefined || isOutdated;
   }
 
-  /** After a downgrade, the older release can restore only from a snapshot in its format, which no compressed command follows. */
+  /** After a downgrade, the older release can restore only from a snapshot in its format, which no newer command follows. */
   get hasOtherVersion(): boolean {
     // Until a new or restored cluster has a version, its snapshots are in this release's format.
     const version = this.#options.replica.state.clusterVersion() ?? memberVersion;
     if ((this.snapshotVersion ?? memberVersion) !== version) return true;
-    return !supportsCompression(version) && (this.schedule.newest?.index ?? 0) < this.#compressedUntil;
+    return version !== memberVersion && (this.schedule.newest?.index ?? 0) < this.#newerUntil;
   }
 
   /** Call regularly. */
   observeVersion(): void {
     const { replica } = this.#options;
-    if (supportsCompression(replica.state.clusterVersion())) this.#compressedUntil = replica.status().appliedIndex;
+    if (replica.state.clusterVersion() === memberVersion) this.#newerUntil = replica.status().appliedIndex;
   }
 
   get hasUnshippedEntries(): boolean {

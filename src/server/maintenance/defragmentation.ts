@@ -20,7 +20,6 @@ import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { type CatchUpOptions, CopyCatchUp, copyFailed, type Pause } from "./copy-catch-up.js";
-import { copyBytesMax } from "./inflation.js";
 
 export interface DefragmentationOptions extends CatchUpOptions {
   readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
@@ -77,9 +76,9 @@ export class Defragmentation {
   expectedFiles(): readonly ExpectedFile[] {
     const { state, dataDir } = this.options;
     if (this.copyFile === undefined || this.options.callbacks.closed) return [];
-    const { allocatedBytes } = state.reader.size();
+    const { allocatedBytes, inUseBytes } = state.reader.size();
     return [
-      { path: join(dataDir, this.copyFile), bytes: copyBytesMax(state.reader) },
+      { path: join(dataDir, this.copyFile), bytes: inUseBytes },
       // The pages that were added during the copy are still in the WAL.
       { path: join(dataDir, state.file), bytes: allocatedBytes },
     ];
@@ -123,7 +122,7 @@ export class Defragmentation {
     const space = await diskSpace?.();
     if (callbacks.closed) throw new WireError(status.Stopped);
     if (space === undefined) return;
-    const neededBytes = copyBytesNeeded(copyBytesMax(state.reader), space);
+    const neededBytes = copyBytesNeeded(state.reader.size().inUseBytes, space);
     if (space.freeBytes >= neededBytes) return;
     if (this.freedMs !== undefined && space.freeBytes > previousFreeBytes + mebibyte) {
       await pause(clock, freeingMs);

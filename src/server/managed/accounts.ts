@@ -4,11 +4,10 @@
  * then contain that id. No clock is involved.
  */
 import { randomBytes } from "node:crypto";
-import { Code, status, WireError } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import { Mutex } from "../../base/async/mutex.js";
 import { writeAtomically } from "../../base/files/atomic-write.js";
 import { isSystemError } from "../../base/go/system-errors.js";
-import { compareVersions } from "../../base/versions.js";
 import { accountsFilePath } from "../../certificates/ca-file.js";
 import type { AccountHooks } from "../api/auth/guard.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
@@ -27,17 +26,6 @@ export interface AccountsOptions {
 
 /** Beyond this number of deleted users, the oldest are forgotten, and every new account gets an id. */
 const deletedMax = 1000;
-const olderMembers = {
-  code: Code.FAILED_PRECONDITION,
-  message:
-    "cannot delete a user during an upgrade or downgrade, because litecd 1.1.0 would let its certificates open a later user of " +
-    "that name: upgrade all members first, or cancel the downgrade; until then, 'litectl user revoke-role' removes the user's access",
-};
-const hasAdoptedCa = {
-  code: Code.FAILED_PRECONDITION,
-  message:
-    "litecd 1.1.0 would lock out the clients of the adopted CA: leave that CA with 'litectl cert rotate-ca' first",
-};
 
 export class Accounts implements AccountHooks {
   readonly #options: AccountsOptions;
@@ -64,20 +52,11 @@ export class Accounts implements AccountHooks {
     await store.change((document) => {
       const [auth, { accounts = [], listsAllDeleted }] = [replica.state.auth(), document];
       if (auth.user(user) === undefined) throw new WireError(status.UserNotFound);
-      if (compareVersions(replica.state.clusterVersion() ?? "0", "3.9.0") < 0) throw new WireError(olderMembers);
       const deleted = accounts.filter((account) => auth.user(account.user) === undefined);
       const forgotten = new Set(deleted.slice(0, -deletedMax));
       const added = accounts.some((account) => account.user === user) ? [] : [{ user }];
       const listed = [...accounts.filter((account) => !forgotten.has(account)), ...added];
       return { ...document, accounts: listed, listsAllDeleted: listsAllDeleted && forgotten.size === 0 };
-    }, wait);
-  }
-
-  /** An earlier release does not list the users that it deletes, and ignores an adopted CA. */
-  async beforeDowngrade(wait: WaitOptions): Promise<void> {
-    await this.#options.store.change((document) => {
-      if (document.authorities.adopted !== undefined) throw new WireError(hasAdoptedCa);
-      return { ...document, listsAllDeleted: false };
     }, wait);
   }
 
@@ -107,7 +86,7 @@ export class Accounts implements AccountHooks {
   }
 }
 
-/** Returns the same document if the name is known to be unused. Members of an earlier release keep the id, and ignore it. */
+/** Returns the same document if the name is known to be unused. */
 export function withNewAccount(document: TrustDocument, user: string): TrustDocument {
   const { accounts = [], listsAllDeleted } = document;
   const others = accounts.filter((account) => account.user !== user);

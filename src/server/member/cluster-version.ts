@@ -9,7 +9,14 @@
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/async/abort.js";
 import { InvariantError } from "../../base/invariant.js";
-import { compareMinors, compareVersions, fullVersion, type MinorVersion, parseMinor } from "../../base/versions.js";
+import {
+  compareMinors,
+  compareVersions,
+  fullVersion,
+  type MinorVersion,
+  parseMinor,
+  versionFits,
+} from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";
@@ -117,17 +124,14 @@ export class ClusterVersion {
 
   private async decide(): Promise<void> {
     const { state } = this.options.replica;
+    const target = state.downgradeTarget();
+    if (target !== undefined && !versionFits(this.options.memberVersion, target))
+      await this.endDowngrade("cancelled a downgrade that an earlier release began", target);
     // The version must not increase during a downgrade.
     if (state.downgradeTarget() !== undefined && state.clusterVersion() !== undefined) return;
     const versions = await this.versions();
     if (state.clusterVersion() === undefined && versions.includes(undefined) && this.mayWait()) return;
-    // The initial members of a restored cluster have the same file. If it has compressed values, no older release can open it.
-    const assumed =
-      state.clusterVersion() === undefined && state.savedBytes() > 0 ? this.options.memberVersion : undefined;
-    const next = nextVersion(
-      state.clusterVersion(),
-      versions.map((version) => version ?? assumed),
-    );
+    const next = nextVersion(state.clusterVersion(), versions);
     if (next !== undefined) await this.set(next);
   }
 
@@ -143,16 +147,20 @@ export class ClusterVersion {
    * two checks therefore has no effect.
    */
   private async checkDowngrade(): Promise<void> {
-    const { replica, logger } = this.options;
+    const { replica, memberVersion } = this.options;
     const target = replica.state.downgradeTarget();
     const isSettled = target === this.seenTarget;
     this.seenTarget = target;
-    if (target === undefined || !isSettled) return;
+    if (target === undefined || !isSettled || !versionFits(memberVersion, target)) return;
     if (replica.state.clusterVersion() !== target) return this.set(target);
-    if (!haveReached(target, await this.versions())) return;
+    if (haveReached(target, await this.versions())) await this.endDowngrade("the cluster has been downgraded", target);
+  }
+
+  private async endDowngrade(message: string, target: string): Promise<void> {
+    const { replica, logger } = this.options;
     const body = { $case: "downgrade", value: { action: Action.CANCEL, version: "" } } as const;
     await replica.proposeAsLeader(body, { signal: this.ended.signal });
-    logger.info("the cluster has been downgraded", { "member-version": target });
+    logger.info(message, { "member-version": target });
   }
 
   /**

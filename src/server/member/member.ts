@@ -394,10 +394,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
       await peers.close();
       await Promise.all([files.settled(), revisionHistory.settled()]);
       // Downgrade the file format if needed, so that the oldest litecd version allowed in this cluster can open the files.
-      if (clusterVersion !== undefined && !downgradeMemberFiles(clusterVersion, opened.dir))
-        options.logger.warn(
-          "the older release cannot open this member's files yet: start this release again to finish inflating",
-        );
+      if (clusterVersion !== undefined) downgradeMemberFiles(clusterVersion, opened.dir);
     },
   };
 }

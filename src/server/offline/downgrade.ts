@@ -1,5 +1,4 @@
 /** Downgrades the schemas of a stopped member's files, so that an older litecd can open them. */
-import { join } from "node:path";
 import {
   compareVersions,
   memberVersion,
@@ -8,8 +7,7 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
-import { openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
-import { dropCommitIndex } from "../raft-log/sentinel.js";
+import { openLogDatabase, openLogStore } from "../raft-log/log-store.js";
 import type { LogStore } from "../raft-log/types.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
@@ -23,47 +21,37 @@ import { readState } from "./snapshot-status.js";
 /**
  * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
  * version or later. If the downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
- * Returns false, and changes nothing, if values are still compressed, because inflating them could take longer than a shutdown may.
  *
  * A member calls this function on every clean shutdown. A member that was killed has skipped the downgrade. The operator must then start
  * and stop that member again, or run `litectl utl migrate`.
  */
-export function downgradeMemberFiles(release: string, dir: string): boolean {
-  if (compareVersions(release, memberVersion) >= 0) return true;
-  return downgradeUnderLock(release, dir, (state) => readState(state, (reader) => reader.savedBytes()) === 0);
+export function downgradeMemberFiles(release: string, dir: string): void {
+  if (compareVersions(release, memberVersion) < 0) downgradeUnderLock(release, dir);
 }
 
-const inflatedStepBytes = 16 * 1024 * 1024;
-
 /**
- * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw or return false to prevent the downgrade.
+ * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw to prevent the downgrade.
  * The lock is held throughout.
  */
-function downgradeUnderLock(release: string, dir: string, check: (stateFile: string) => boolean): boolean {
+function downgradeUnderLock(release: string, dir: string, check?: (stateFile: string) => void): void {
   const database = openLogDatabase({ dir });
   let log: LogStore | undefined;
   try {
     const state = currentStateFile(database, dir);
-    if (!check(state)) return false;
+    check?.(state);
     log = openLogStore({ dir }, database);
     const isOlder = compareVersions(release, memberVersion) < 0;
     if (isOlder) dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
-    finishStateFile(state, (store) => {
-      if (isOlder)
-        while (store.writer.savedBytes > 0 && store.writer.inflateStep(inflatedStepBytes)) store.endStep(undefined);
-      store.mergeInSteps();
-    });
-    if (isOlder) dropCommitIndex(join(dir, sentinelFile));
+    finishStateFile(state, (store) => store.mergeInSteps());
     downgradeFile(release, state, stateSchema);
     database.downgradeTo(release);
-    return true;
   } finally {
     (log ?? database).close();
   }
 }
 
 /** The previous `memberVersion`, which is the oldest that a cluster can be downgraded to. */
-const oldestTarget = "3.8.0";
+const oldestTarget = "3.9.0";
 
 /**
  * Downgrades a data directory for `litectl utl migrate`, and returns the resulting storage version as x.y.z. `release` is the target
@@ -85,9 +73,9 @@ export function migrateDirectory(dataDir: string, release: string): string {
   return storageVersionFor(target);
 }
 
-function assertClusterNotNewer(stateFile: string, target: string, release: string): true {
+function assertClusterNotNewer(stateFile: string, target: string, release: string): void {
   const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
-  if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return true;
+  if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
   const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a member running ${release} cannot join`;
   throw new OfflineRefused(
     "unsupported",

@@ -39,7 +39,7 @@ export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
     revision: reader.revision(),
     keys: reader.range(countAll).count,
     sizeBytes: reader.size().allocatedBytes,
-    version: storageVersionFor(reader.savedBytes() === 0 ? reader.clusterVersion() : undefined),
+    version: storageVersionFor(reader.clusterVersion()),
   }));
 }
 

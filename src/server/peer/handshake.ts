@@ -19,7 +19,7 @@ import { isBackupOrigin, isForcedOrigin } from "./origin.js";
 export const protocolVersion = 1;
 
 /** The oldest release that can share a cluster with this one, as x.y. docs/reference/versions.md names it. */
-const oldestPeerRelease = "1.1";
+const oldestPeerRelease = "1.2";
 
 /** The caller's identity, parsed from the headers. Missing fields are undefined: a joining server has no ids yet. */
 export interface Hello {

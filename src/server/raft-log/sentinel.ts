@@ -6,13 +6,13 @@
  * The sentinel also records the commit index, before the results of each applied batch are reported. A killed member therefore knows which
  * entries it has served as committed, although the state commits much less often.
  */
-import { closeSync, constants, existsSync, fstatSync, openSync, readSync, truncateSync, writeSync } from "node:fs";
+import { closeSync, constants, existsSync, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { syncDescriptor } from "../../base/files/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
-import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
+import { syncDirectory } from "../sqlite/data-directory-files.js";
 import { asFailure, StorageFailure } from "../sqlite/storage-errors.js";
 
 /**
@@ -141,12 +141,6 @@ export function readSentinel(path: string): SentinelRecord | undefined {
   } finally {
     sentinel.close();
   }
-}
-
-/** Shortens a sentinel to the form that member version 3.8 reads. The change is durable on return. */
-export function dropCommitIndex(path: string): void {
-  truncateSync(path, commitAt);
-  syncFile(path);
 }
 
 /** Encodes "no vote". No member has this id. */

@@ -1,25 +1,16 @@
-/**
- * Compresses the values of a write once, before it is proposed, and keeps compressed commands away from members that cannot read them.
- *
- * A member knows the cluster version only if it has applied an entry of the current term. Within that term only the leader can change the
- * version, and a forwarded command is dropped in any other term. So if both the proposer and the leader check the version, no compressed
- * command follows a downgrade in the log, even if the proposer lags or the leader already runs the older release.
- */
+/** Compresses the values of a write once, before it is proposed. */
 import { promisify } from "node:util";
 import { deflateRaw } from "node:zlib";
 import { status, WireError } from "../../../proto/status.js";
 import { Mutex } from "../../base/async/mutex.js";
-import type { RaftCore } from "../raft/core.js";
-import { type CompressedValues, hasCompressedValues, inflateCommand, listPuts } from "../state/command-codec.js";
-import { compress, deflateOptions, mayCompress, supportsCompression, toCompressed } from "../state/kv/compression.js";
+import { allowsFeature } from "../../base/versions.js";
+import { type CompressedValues, listPuts } from "../state/command-codec.js";
+import { compress, deflateOptions, mayCompress, toCompressed } from "../state/kv/compression.js";
 import type { CommandBody, StateReader } from "../state/types.js";
 import type { ProposeOptions } from "./types.js";
 
 interface CommandCompressionOptions {
-  readonly core: Pick<RaftCore, "term" | "termAt" | "appliedIndex">;
   readonly state: Pick<StateReader, "clusterVersion">;
-  /** Whether this member has proposed a cluster version that is not applied yet. */
-  readonly isVersionPending: () => boolean;
   /**
    * Beyond this size of the values that wait here, large values stay plain. They still wait for the earlier writes of their connection, and
    * are refused beyond twice this size.
@@ -37,8 +28,8 @@ export class CommandCompression {
   /** For each connection with a write that waits for the pool: settles when its latest write has been submitted. */
   private readonly tails = new Map<string | undefined, Promise<unknown>>();
   private waitingBytes = 0;
-  /** The term in which the cluster version was found to allow compression. */
-  private allowedTerm: number | undefined;
+  /** Stays true, because no downgrade reaches a version without compression. */
+  private wasAllowed = false;
 
   constructor(options: CommandCompressionOptions) {
     this.options = options;
@@ -77,23 +68,9 @@ export class CommandCompression {
     return submitted.then(({ result }) => result);
   }
 
-  /** Returns a command in a form that may be proposed or appended now. */
-  admitted(data: Uint8Array): Uint8Array {
-    return this.isAllowed() || !hasCompressedValues(data) ? data : inflateCommand(data);
-  }
-
-  /** Must be called when this member has proposed a cluster version. A follower notices a downgrade through regular calls. */
-  checkVersion(): void {
-    this.allowedTerm = undefined;
-    this.isAllowed();
-  }
-
   private isAllowed(): boolean {
-    const { core, state, isVersionPending } = this.options;
-    if (this.allowedTerm === core.term) return true;
-    const isCurrent = core.termAt(core.appliedIndex) === core.term;
-    if (isCurrent && !isVersionPending() && supportsCompression(state.clusterVersion())) this.allowedTerm = core.term;
-    return this.allowedTerm === core.term;
+    this.wasAllowed ||= allowsFeature(this.options.state.clusterVersion(), "compression");
+    return this.wasAllowed;
   }
 
   private async compressInPool(

@@ -3,7 +3,6 @@
 import { Mutex } from "../../base/async/mutex.js";
 import { Defragmentation } from "../maintenance/defragmentation.js";
 import { DivergenceChecker } from "../maintenance/divergence-check.js";
-import { Inflation } from "../maintenance/inflation.js";
 import { Maintenance } from "../maintenance/maintenance.js";
 import { Scrubber } from "../maintenance/scrubber.js";
 import { StateUpkeep } from "../maintenance/state-upkeep.js";
@@ -80,20 +79,14 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     timeoutMs: requestTimeoutMs,
     heldBytesMax,
     windowBytes,
-    propose: (requestId, command) => {
-      const data = compression.admitted(command);
+    propose: (requestId, data) => {
       timeMarks.beforeCommand(data);
       step({ kind: "propose", requestId, data });
     },
   });
   const nextRequestId = (): number => proposals.nextSequence();
   const timeMarks = new TimeMarks({ core, state, identity, bootCount, clock, step, nextRequestId });
-  const compression = new CommandCompression({
-    core,
-    state: reader,
-    isVersionPending: () => timeMarks.isVersionPending,
-    heldBytesMax,
-  });
+  const compression = new CommandCompression({ state: reader, heldBytesMax });
   const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
   const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });
   // A checkpoint of no leases is a command without effect that every release can apply. No request waits for its result.
@@ -216,17 +209,6 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     onFatal,
   });
 
-  const inflation = new Inflation({
-    state,
-    clock,
-    logger,
-    diskSpace,
-    onFatal,
-    callbacks,
-    quotaBytes: () => space.policy.limits.quotaBytes,
-    isDefragmenting: () => defragmentation.isRunning,
-  });
-
   // Leases, membership changes, and the peer requests that they serve.
   const leases = new ReplicaLeases({
     memberId,
@@ -272,7 +254,6 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     backup,
     lostEntries,
     spaceReport: () => space.report(),
-    downgradeObstacle: () => inflation.obstacle(),
     requestTimeoutMs,
     clock,
     logger,
@@ -282,7 +263,6 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     proposals,
     timeMarks,
     compression,
-    inflation,
     reads,
     calls,
     leadership,

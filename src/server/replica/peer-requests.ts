@@ -25,7 +25,6 @@ interface PeerRequestHandlerOptions {
   readonly backup: Pick<BackupAccess, "state">;
   readonly lostEntries: Pick<LostEntries, "receive">;
   readonly spaceReport: () => SpaceAnswer;
-  readonly downgradeObstacle: () => Promise<string | undefined>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Timeout for a membership change that another member forwarded. */
@@ -83,8 +82,6 @@ export class PeerRequestHandler {
         return this.change({ kind: "promote", ...request.value });
       case "space":
         return { $case: "space", value: this.options.spaceReport() };
-      case "downgradeCheck":
-        return { $case: "downgradeCheck", value: { obstacle: (await this.options.downgradeObstacle()) ?? "" } };
       case "stateMarks": {
         const marks = state.stateMarks().map(({ index, hash }) => ({ index: BigInt(index), hash }));
         return { $case: "stateMarks", value: { marks } };

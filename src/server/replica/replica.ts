@@ -173,23 +173,9 @@ export class LocalReplica implements Replica {
     return this.components.divergence.checkInitially();
   }
 
-  async downgradeObstacles(): Promise<readonly string[]> {
-    const { peers, identity, limits } = this.options;
-    const ask = async (id: bigint): Promise<string | undefined> => {
-      if (id === identity.memberId) return this.components.inflation.obstacle();
-      const request = { kind: { $case: "downgradeCheck", value: {} } } as const;
-      // A member that is down must not prevent a rollback. It checks its space again before each step of its inflation.
-      const response = await peers.ask(id, request, { timeoutMs: 2 * limits.electionMs }).catch(() => undefined);
-      return response?.kind?.$case === "downgradeCheck" ? response.kind.value.obstacle : undefined;
-    };
-    const members = this.state.members();
-    const obstacles = await Promise.all(members.map(({ id }) => ask(id)));
-    return members.flatMap(({ name }, at) => (obstacles[at] ? `member ${JSON.stringify(name)} ${obstacles[at]}` : []));
-  }
-
   storageVersion(): string {
     const { state, backup } = this;
-    const isReady = state.savedBytes() === 0 && (state.downgradeTarget() === undefined || !backup.awaitsSnapshot());
+    const isReady = state.downgradeTarget() === undefined || !backup.awaitsSnapshot();
     return storageVersionFor(isReady ? state.clusterVersion() : undefined);
   }
 
@@ -287,10 +273,7 @@ export class LocalReplica implements Replica {
     bytes ??= data.length;
     // The trust document is not a client's request, and has its own limits.
     if (bytes > requestBytesMax && body.$case !== "trustSet") throw new WireError(status.RequestTooLarge);
-    if (body.$case === "clusterVersionSet") {
-      this.components.timeMarks.versionProposed(sequence);
-      this.components.compression.checkVersion();
-    }
+    if (body.$case === "clusterVersionSet") this.components.timeMarks.versionProposed(sequence);
     const submission = { data, bytes, where, options, startedMs: this.options.clock.monotonicMs() };
     return proposals.submit(sequence, submission, this.hasLeader());
   }
@@ -334,11 +317,8 @@ export class LocalReplica implements Replica {
     const { components, driver } = this;
     return {
       messages: (messages) => {
-        for (let message of messages) {
-          if (message.kind === "proposeForward") {
-            message = { ...message, data: components.compression.admitted(message.data) };
-            components.timeMarks.beforeCommand(message.data);
-          }
+        for (const message of messages) {
+          if (message.kind === "proposeForward") components.timeMarks.beforeCommand(message.data);
           components.lostEntries.messageFrom(message.from);
           driver.step({ kind: "message", message });
         }
@@ -482,7 +462,6 @@ export class LocalReplica implements Replica {
     if (nowMs - this.lastScanMs >= leaseScanIntervalMs) {
       this.lastScanMs = nowMs;
       leases.scan();
-      this.components.compression.checkVersion();
     }
     this.space.tick(nowMs);
     if (leases.primary) divergence.tick(nowMs);
@@ -490,7 +469,6 @@ export class LocalReplica implements Replica {
     removal.tick();
     links.tick(nowMs);
     // The upkeep comes later, because the state cannot be read after a failed commit.
-    this.components.inflation.tick(nowMs);
     this.components.upkeep.tick(nowMs);
     this.options.state.checkpoint();
   }

@@ -8,10 +8,10 @@
  * A new leader knows the cluster version only after it has applied the entries of earlier terms, so commands can precede its first mark.
  * The span of that mark then begins at the first of those commands.
  */
+import { allowsFeature } from "../../base/versions.js";
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command-codec.js";
 import { extendSpan, packSpan, type TimeSpan } from "../state/time/timestamp-milliseconds.js";
-import { supportsTimeMarks } from "../state/time/timestamp-recorder.js";
 import { ClockJumpCheck } from "./clock-jump-check.js";
 import type { ReplicaOptions } from "./options.js";
 
@@ -48,21 +48,18 @@ export class TimeMarks {
     this.options = options;
   }
 
-  get isVersionPending(): boolean {
-    return this.version?.term === this.options.core.term;
-  }
-
   /** Called once this member is the leader and has applied all entries of earlier terms. */
   termBegan(): void {
     // Resume marks unless a version change from this term is pending. A change from an earlier term has been applied by now, or never will
     // be.
-    if (!this.isVersionPending) this.begin();
+    if (this.version?.term !== this.options.core.term) this.begin();
   }
 
   private begin(): void {
     const { core, state } = this.options;
     this.version = undefined;
-    this.term = core.role === "leader" && supportsTimeMarks(state.reader.clusterVersion()) ? core.term : undefined;
+    this.term =
+      core.role === "leader" && allowsFeature(state.reader.clusterVersion(), "timeMarks") ? core.term : undefined;
     this.span = undefined;
     this.clockCheck.startFrom(state.reader.reliableSeconds());
     // Write a mark now instead of waiting for a command. Any revisions written while marks were suspended get their timestamp from this

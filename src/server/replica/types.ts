@@ -66,8 +66,6 @@ export interface Replica {
   readonly maintenance: ReplicaMaintenance;
   readonly members: MembershipControl;
   readonly space: Quota;
-  /** Resolves to the reasons why the reachable members lack the space to inflate their values. */
-  downgradeObstacles(): Promise<readonly string[]>;
   /** Returns the oldest version, as clients see it, that can open this member's files after a clean shutdown, and the backup's latest point. */
   storageVersion(): string;
 }

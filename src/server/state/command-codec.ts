@@ -8,7 +8,6 @@ import type { PutRequest, RequestOp, TxnRequest } from "../../../proto/gen/etcd/
 import { Command } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
 import { anonymousCaller, type Caller, serverCaller } from "./auth/auth-types.js";
-import { inflate } from "./kv/compression.js";
 import { noBytes, type StoredValue } from "./kv/key-value-codec.js";
 import type { CommandBody, RequestId } from "./types.js";
 
@@ -68,13 +67,6 @@ function mapPuts(body: CommandBody, convert: (put: Put) => PutRequest): CommandB
   };
   if (body.$case === "txn") return { $case: "txn", value: inTxn(body.value) };
   return body.$case === "put" ? { $case: "put", value: convert(body.value) } : body;
-}
-
-/** Returns an encoded command with all of its values inflated. */
-export function inflateCommand(data: Uint8Array): Uint8Array {
-  const { request, body, caller } = decodeCommand(data);
-  const plain = mapPuts(body, (put) => (put.compressed ? { ...put, value: inflate(put.compressed) } : put));
-  return encodeCommand(request, plain, caller);
 }
 
 /**
@@ -149,15 +141,9 @@ export interface LeaseCommand {
 /** The field numbers of `lease_grant`, `lease_revoke` and `lease_checkpoint` in `Command`. */
 const leaseFields: ReadonlySet<number> = new Set([14, 15, 24]);
 
-const compressedField: ReadonlySet<number> = new Set([5]);
-
 /** Decodes a command that grants, revokes or checkpoints leases. Skips any other command, however large. */
 export function decodeLeaseCommand(data: Uint8Array): LeaseCommand | undefined {
   return hasField(data, leaseFields) ? (decodeCommand(data) as LeaseCommand) : undefined;
-}
-
-export function hasCompressedValues(data: Uint8Array): boolean {
-  return hasField(data, compressedField);
 }
 
 function hasField(data: Uint8Array, fields: ReadonlySet<number>): boolean {

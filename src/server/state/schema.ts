@@ -1,5 +1,4 @@
 /** The schema of a state file, and its migrations. */
-import { invariant } from "../../base/invariant.js";
 import { type KeyRow, keyChecksum, rowChecksum } from "../sqlite/checksum.js";
 import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
@@ -19,7 +18,7 @@ const dictionaryTable = `CREATE TABLE dictionary(number INTEGER PRIMARY KEY, byt
  * - `rev` (the MVCC history): one row per change. `id` is revision * 2^20 + the position within the revision. `prev` is the
  *   id of the key's previous change, which may have been compacted. `del` is 1 for a tombstone. `kv` is the encoded KeyValue. A tombstone's
  *   KeyValue has only key and mod_revision. `crc` is a checksum of all these columns. If the value is compressed (see
- *   kv/key-value-codec.ts), `size` is the length that `kv` would have otherwise. Only the inflation for a downgrade updates a row.
+ *   kv/key-value-codec.ts), `size` is the length that `kv` would have otherwise.
  * - `dictionary`: the dictionaries of the compression, for other programs. litecd reads its built-in copy.
  * - `cur` (the key index): one row per key, which exists until the key's tombstone is compacted. `id` is the key's latest change in `rev`,
  *   `crt` is the create revision, and `ver` is the version. `lease` is the lease ID or 0. `dead` is 1 for a tombstone. While a member runs,
@@ -131,18 +130,6 @@ const addCompression: SchemaStep = {
     database.unsafeMode(true).exec("PRAGMA writable_schema = ON");
     database.prepare("UPDATE sqlite_schema SET sql = ? WHERE name = 'rev'").run(revisionTable);
     database.exec("PRAGMA writable_schema = RESET").unsafeMode(false);
-  },
-  downMigration: {
-    lastWithout: "3.8",
-    // The column `size` stays, and is null in all rows. Dropping it would rewrite the table.
-    back: (database) => {
-      const isReady = (readMeta(database, "saved_bytes") ?? readMeta(database, "indexed_revision")) === undefined;
-      invariant(isReady, "a state file must be inflated and merged before its downgrade");
-      addStagingTable.forward(database);
-      database.exec("DROP TABLE dictionary");
-      const row = ["time_ms_until", BigInt(readMeta(database, "revision") ?? 1)];
-      database.prepare("INSERT INTO meta(k, v, crc) VALUES (?, ?, ?)").run(...row, rowChecksum(row));
-    },
   },
 };
 

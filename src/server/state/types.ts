@@ -429,8 +429,6 @@ export interface State {
   commit(): void;
   /** Merges up to `keysMax` recently changed keys into the key index. Returns the approximate number of keys left, 0 only if there are none. */
   mergeStep(keysMax: number): number;
-  /** Inflates the next compressed values, up to an original size of about `bytesMax`. */
-  inflateStep(bytesMax: number): void;
   /** Returns the number of frames in the SQLite WAL, or undefined while a transaction is open. */
   walFrames(): number | undefined;
   readonly reader: StateReader;

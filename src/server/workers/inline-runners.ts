@@ -83,7 +83,6 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     apply: (entries, done) => worker.perform(() => applyTimed(state, options, entries), done),
     commit: (done) => worker.perform(() => state.commit(), done),
     mergeStep: (keysMax, done) => worker.perform(() => timedMerge(nowMs, state, keysMax), done),
-    inflateStep: (bytesMax, done) => worker.perform(() => state.inflateStep(bytesMax), done),
     makeDurable: (done) => worker.perform(() => state.makeDurable(), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => state.check(rowsMax)), done),
     compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),

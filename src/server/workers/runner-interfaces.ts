@@ -56,8 +56,6 @@ export interface StateRunner {
   commit(done: () => void): void;
   /** Merges up to `keysMax` recently changed keys into the key index. */
   mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void;
-  /** See `State.inflateStep`. */
-  inflateStep(bytesMax: number, done: () => void): void;
   /** Makes everything applied so far durable, and calls `done` with the applied index. */
   makeDurable(done: (appliedIndex: number) => void): void;
   /** Rereads some rows and checks their consistency with the rest of the state. */

@@ -176,8 +176,6 @@ const handlers = {
     }),
   mergeStep: (keysMax: number): Promise<Written<MergeProgress>> =>
     enqueueStateWork(() => written(timedMerge(nowMs, opened(state), keysMax))),
-  inflateStep: (bytesMax: number): Promise<Written<void>> =>
-    enqueueStateWork(() => written(opened(state).inflateStep(bytesMax))),
   makeDurable: (): Promise<number> => enqueueStateWork(() => opened(state).makeDurable()),
   checkpoint: (part: CheckpointPart): Promise<void> => enqueueStateWork(() => opened(state).checkpoint(part)),
   /** Opens a read point, a read transaction that holds one view of the state. */

@@ -228,13 +228,6 @@ class ThreadedState implements StateRunner {
     this.threads.store.call("mergeStep", keysMax, (written) => done(this.wrote(written)));
   }
 
-  inflateStep(bytesMax: number, done: () => void): void {
-    this.threads.store.call("inflateStep", bytesMax, (written) => {
-      this.wrote(written);
-      done();
-    });
-  }
-
   /** Takes note of what the store thread's work has changed, and returns the work's result. */
   private wrote<Result>({ result, pages, tables }: Written<Result>): Result {
     this.hasUncommitted = pages === undefined;

@@ -204,7 +204,7 @@ const definitions = {
   ),
   compressionSavedBytes: gauge(
     "litecd_compression_saved_bytes",
-    "Bytes that the compression of values saves in the state database. Falls to 0 during a downgrade.",
+    "Bytes that the compression of values saves in the state database.",
   ),
   excessConnections: counter(
     "litecd_excess_connections_total",

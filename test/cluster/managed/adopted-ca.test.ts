@@ -164,9 +164,6 @@ describe("a cluster with an adopted CA", { timeout: 120_000 }, () => {
     const leaked = client("/CN=api");
     expect(await run("litectl", first, api, "cert", "revoke", leaked.certFile)).toContain("revoked");
     await expectRejected(first, leaked, "revoked");
-    expect(await run("litectl", first, api, "downgrade", "enable", "3.6")).toContain(
-      "lock out the clients of the adopted CA",
-    );
 
     expect(await run("litectl", first, api, "cert", "rotate-ca", "--yes")).toContain("The CAs were replaced");
     const renewed = await issue(root, "root");

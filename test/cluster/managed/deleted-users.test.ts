@@ -149,7 +149,6 @@ describe("a certificate from before its user's deletion", () => {
 
       root = await restart(first, litecd);
       await addUser(root, "mixed");
-      await expect(root.auth.users.delete("mixed")).rejects.toThrow("upgrade all members first");
       await expectRejected(cluster, second, listed);
       await cluster.connect(await issue(cluster.connect(cluster.admin, [second]), "mixed"), [first]).get("a");
       root = await restart(second, litecd);

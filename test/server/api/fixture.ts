@@ -126,7 +126,6 @@ export class DirectReplica implements Replica {
   #lastLease = 1000n;
   readonly snapshots: MemoryStream[] = [];
   readonly space: SpaceController;
-  readonly downgradeObstacles = async (): Promise<readonly string[]> => [];
   readonly storageVersion = (): string => storageVersionFor(this.state.clusterVersion());
 
   constructor(state: State, dir: string, quotaBackendBytes = 0) {

@@ -27,6 +27,7 @@ import { listUnreadable } from "../../../src/server/backup/unreadable-markers.js
 import { backupTimeline, setTimeline, type timelineCommand } from "../../../src/server/state/backup-metadata.js";
 import type { MetaTable } from "../../../src/server/state/file/small-tables.js";
 import { startMs } from "../../support/backup/backup-writer.js";
+import { memberVersionAt } from "../../support/versions.js";
 import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
 
 /** A leader in term 2. */
@@ -588,25 +589,27 @@ it("tries a new chain's failed snapshot again when it stops", async () => {
 });
 
 function isOutdated(chain: OpenChain, index: number) {
-  chain.snapshotVersion = "3.8.0";
+  chain.snapshotVersion = memberVersionAt(-1);
   chain.schedule.newest = { index } as OpenChain["schedule"]["newest"];
   return chain.hasOtherVersion;
 }
 
 it("needs a snapshot after a downgrade, even if none was stored since the upgrade", async () => {
   using backup = await BackupFixture.create();
-  let version = "3.8.0";
+  let version = memberVersionAt(-1);
   const { chain } = setUp(backup, { state: { clusterVersion: () => version } });
   chain.observeVersion();
   expect(isOutdated(chain, 5)).toBe(false);
-  version = "3.9.0";
+  version = memberVersionAt(0);
   chain.observeVersion();
-  version = "3.8.0";
+  version = memberVersionAt(-1);
   expect([isOutdated(chain, 5), isOutdated(chain, 10)]).toEqual([true, false]);
 });
 
 it("needs a snapshot from a leader that was elected during a downgrade", async () => {
   using backup = await BackupFixture.create();
-  const { chain } = setUp(backup, { state: { clusterVersion: () => "3.8.0", downgradeTarget: () => "3.8.0" } });
+  const { chain } = setUp(backup, {
+    state: { clusterVersion: () => memberVersionAt(-1), downgradeTarget: () => memberVersionAt(-1) },
+  });
   expect([isOutdated(chain, 5), isOutdated(chain, 9)]).toEqual([true, false]);
 });

@@ -1,10 +1,10 @@
 /** The sentinel records the commit index, so that a killed member knows which entries it has served. */
-import { cpSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { openLogStore, sentinelFile } from "../../../src/server/raft-log/log-store.js";
-import { dropCommitIndex, readSentinel } from "../../../src/server/raft-log/sentinel.js";
+import { readSentinel } from "../../../src/server/raft-log/sentinel.js";
 import type { PipelinedLogStore } from "../../../src/server/raft-log/types.js";
 import { batch, newClusterBootstrap, puts } from "../workers/runner-fixture.js";
 
@@ -87,10 +87,4 @@ it("is ignored if a power loss has kept the sentinel's new length without its da
 
 it("is protected by a checksum", () => {
   expect(() => commitAfterKill(filledLog().dir, raised)).toThrow("is damaged");
-});
-
-it("is removed for a downgrade", () => {
-  const sentinel = join(killed(filledLog().dir, dropCommitIndex), sentinelFile);
-  expect(statSync(sentinel).size).toBe(oldLengths.ballot);
-  expect(readSentinel(sentinel)).toMatchObject({ index: 10, commit: undefined });
 });

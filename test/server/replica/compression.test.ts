@@ -2,18 +2,12 @@
 import { describe, expect, it, onTestFinished } from "vitest";
 import { status } from "../../../proto/status.js";
 import { CommandCompression } from "../../../src/server/replica/command-compression.js";
-import { decodeCommand, encodeCommand, hasCompressedValues } from "../../../src/server/state/command-codec.js";
+import { decodeCommand, encodeCommand } from "../../../src/server/state/command-codec.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
-import { compressible } from "../../support/compressible.js";
+import { compressible, hasCompressedValues } from "../../support/compressible.js";
 import { versions } from "../state/compression/compressing-fixture.js";
 import { del, op, txn } from "../state/state-fixture.js";
-import {
-  applySlowly,
-  InMemoryCluster,
-  type InMemoryClusterOptions,
-  type MemberInstance,
-  putCommand,
-} from "./in-memory-cluster.js";
+import { InMemoryCluster, type InMemoryClusterOptions, type MemberInstance, putCommand } from "./in-memory-cluster.js";
 import { defaultLimits } from "./one-member.js";
 
 /** Large enough to be compressed on the thread pool. */
@@ -60,80 +54,14 @@ async function settleInRealTime(cluster: InMemoryCluster, promise: Promise<unkno
 }
 
 describe("compression", () => {
-  it("is used only while the cluster version allows it", async () => {
+  it("is used only once the cluster version allows it", async () => {
     const { cluster, leader, follower } = await startCluster();
-    for (const version of [undefined, versions.plain, versions.compressing, versions.plain]) {
+    for (const version of [undefined, versions.plain, versions.compressing]) {
       if (version !== undefined) await cluster.settle(setVersion(leader, version));
       await cluster.until(() => follower.replica.state.clusterVersion() === version, "the follower has the version");
       for (const { id } of [leader, follower]) await cluster.put(id, "k", compressible("k"));
     }
-    expect(logged(leader).join(" ")).toBe(
-      "plain plain 3.8.0 plain plain 3.9.0 compressed compressed 3.8.0 plain plain",
-    );
-  });
-
-  it("is undone or skipped by the leader while a lower version is pending", async () => {
-    const { cluster, leader, follower } = await startCluster(versions.compressing);
-    cluster.hangingState = leader.id;
-    const writes = [leader, follower].map(
-      ({ replica }) =>
-        () =>
-          replica.propose(putCommand("k", compressible("k"))),
-    );
-    const done = Promise.all([setVersion(leader, versions.plain), ...writes.map((write) => write())]);
-    await cluster.run(200);
-    expect(leader.replica.state.clusterVersion()).toBe(versions.compressing);
-    cluster.hangingState = undefined;
-    await cluster.settle(done);
-    expect(forwardedForms(cluster).at(-1)).toBe(true);
-    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain", "plain"]);
-    expect(cluster.keys(leader.id)).toContain(`k=${compressible("k")}`);
-  });
-
-  it("is undone by the leader for a follower that lags behind a downgrade", async () => {
-    const { cluster, leader, follower } = await startCluster(versions.compressing);
-    cluster.hangingState = follower.id;
-    await cluster.settle(setVersion(leader, versions.plain));
-    const write = follower.replica.propose(putCommand("k", compressible("k")));
-    await cluster.until(() => cluster.keys(leader.id).includes(`k=${compressible("k")}`), "the leader has the key");
-    cluster.hangingState = undefined;
-    await cluster.settle(write);
-    expect(forwardedForms(cluster).at(-1)).toBe(true);
-    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain"]);
-  });
-
-  it("is given up by a follower soon after a downgrade", async () => {
-    const { cluster, leader, follower } = await startCluster(versions.compressing);
-    await cluster.put(follower.id, "k", compressible("k"));
-    await cluster.settle(setVersion(leader, versions.plain));
-    await cluster.run(1000);
-    await cluster.put(follower.id, "k", compressible("k"));
-    expect(forwardedForms(cluster).slice(-2)).toEqual([true, false]);
-  });
-
-  it("is skipped by a follower that has applied nothing of the term, whose leader may run the older release", async () => {
-    const { cluster, leader, follower } = await startCluster(versions.compressing);
-    const resume = applySlowly(follower);
-    await cluster.settle(setVersion(leader, versions.plain));
-    cluster.drops = ({ from, kind }) => from === follower.id && kind === "preVote";
-    cluster.kill(leader.id);
-    const next = await cluster.leader();
-    const write = follower.replica.propose(putCommand("k", compressible("k")));
-    await cluster.until(() => cluster.keys(next.id).length === 2, "the leader has the key");
-    expect(follower.replica.state.clusterVersion()).toBe(versions.compressing);
-    expect(forwardedForms(cluster)).toEqual([false, false]);
-    resume();
-    await cluster.settle(write);
-  });
-
-  it("is undone if the version is lowered while the thread pool works", async () => {
-    const { cluster, leader } = await startCluster(versions.compressing);
-    const value = compressible("k", pooledBytes);
-    const done = Promise.all([leader.replica.propose(putCommand("k", value)), setVersion(leader, versions.plain)]);
-    await untilProposed(leader, 2);
-    await cluster.settle(done);
-    expect(logged(leader)).toEqual(["3.9.0", "3.8.0", "plain"]);
-    expect(cluster.keys(leader.id).includes(`k=${value}`)).toBe(true);
+    expect(logged(leader).join(" ")).toBe("plain plain 3.8.0 plain plain 3.9.0 compressed compressed");
   });
 });
 
@@ -173,9 +101,7 @@ describe("while a large value is compressed on the thread pool", () => {
 
   it("values stay plain beyond the limit of held bytes, and are refused if they would wait beyond twice the limit", async () => {
     const compression = new CommandCompression({
-      core: { term: 2, termAt: () => 2, appliedIndex: 5 },
       state: { clusterVersion: () => versions.compressing },
-      isVersionPending: () => false,
       heldBytesMax: 2 * pooledBytes,
     });
     const isCompressed = (connection: string) =>

@@ -15,6 +15,7 @@ import {
 import { WireError } from "../../../proto/status.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MembershipChange } from "../../../src/server/raft/types.js";
+import { rowChecksum } from "../../../src/server/sqlite/checksum.js";
 import { downgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { checkStateFile, type StateFileSummary } from "../../../src/server/state/file/inspect-state-file.js";
@@ -210,9 +211,21 @@ export class StateFixture {
   }
 }
 
-/** Downgrades a closed file to schema 5, and moves the keys that match `condition` to that schema's staging table `young`. */
+/** Gives a closed file without compressed values the layout of schema 5. */
+export function toSchema5(path: string): void {
+  downgradeFile("3.9", path, stateSchema);
+  const database = new BetterSqlite3(path);
+  stateSchema.steps[0]?.forward(database);
+  database.exec("DROP TABLE dictionary; PRAGMA user_version = 5");
+  const revision = database.prepare<[], number>("SELECT v FROM meta WHERE k = 'revision'").pluck().get();
+  const row = ["time_ms_until", BigInt(revision ?? 1)];
+  database.prepare("INSERT INTO meta(k, v, crc) VALUES (?, ?, ?)").run(...row, rowChecksum(row));
+  database.close();
+}
+
+/** Converts a closed file to schema 5, and moves the keys that match `condition` to that schema's staging table `young`. */
 export function stageKeys(path: string, condition = "TRUE"): void {
-  downgradeFile("3.8", path, stateSchema);
+  toSchema5(path);
   const database = new BetterSqlite3(path);
   database.exec(`INSERT INTO young SELECT * FROM cur WHERE ${condition}; DELETE FROM cur WHERE ${condition}`);
   database.close();

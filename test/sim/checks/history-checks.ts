@@ -3,10 +3,11 @@
  * member first applies it. Apply results, write responses and read results are all compared with the model.
  */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { allowsFeature } from "../../../src/base/versions.js";
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId } from "../../../src/server/raft/types.js";
-import { decodeCommand, hasCompressedValues, inflateCommand } from "../../../src/server/state/command-codec.js";
-import { supportsCompression } from "../../../src/server/state/kv/compression.js";
+import { decodeCommand, listPuts } from "../../../src/server/state/command-codec.js";
+import { inflate } from "../../../src/server/state/kv/compression.js";
 import type { Applied, Change, CommandBody } from "../../../src/server/state/types.js";
 import type { LeaseValidator } from "../../checkers/lease-validators.js";
 import {
@@ -17,6 +18,7 @@ import {
   type Version,
   versionText,
 } from "../../checkers/sequential-model.js";
+import { hasCompressedValues } from "../../support/compressible.js";
 import { Violation } from "../world/world.js";
 import { name } from "./raft-checks.js";
 
@@ -117,7 +119,7 @@ export class HistoryChecks {
     if (body.$case === "clusterVersionSet") this.clusterVersion = body.value.version;
     if (kind !== "command" || !hasCompressedValues(data)) return;
     this.compressedEntries += 1;
-    if (supportsCompression(this.clusterVersion)) return;
+    if (allowsFeature(this.clusterVersion, "compression")) return;
     throw new Violation("cluster version", `entry ${index} is compressed in version ${this.clusterVersion}`);
   }
 
@@ -159,8 +161,11 @@ function decodeBody(entry: Entry): CommandBody | undefined {
   switch (entry.kind) {
     case "noop":
       return undefined;
-    case "command":
-      return decodeCommand(hasCompressedValues(entry.data) ? inflateCommand(entry.data) : entry.data).body;
+    case "command": {
+      const { body } = decodeCommand(entry.data);
+      for (const put of listPuts(body)) if (put.compressed !== undefined) put.value = inflate(put.compressed);
+      return body;
+    }
     case "change":
       return decodeCommand(decodeChange(entry.data).command).body;
   }

@@ -19,7 +19,7 @@ export function storedLag(path: string): "none" | "lagging" | "partly merged" {
 }
 
 /** Returns the bytes that compression saves in a file: according to its rows, and according to its `meta` table. */
-export function storedSavings(path: string): readonly [rows: number, meta: number] {
+function storedSavings(path: string): readonly [rows: number, meta: number] {
   const sql = "SELECT total(size - octet_length(kv)), (SELECT total(v) FROM meta WHERE k = 'saved_bytes') FROM rev";
   return inspectDatabase(path, (database) => database.prepare<[], [number, number]>(sql).raw().get()) ?? [0, 0];
 }

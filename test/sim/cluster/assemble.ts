@@ -189,9 +189,6 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
   };
 }
 
-/** Small steps let faults interrupt an inflation. */
-const inflatedBytesMax = 16 * 1024;
-
 /** Wraps the state to report applied entries to the checks, and to check the key index whenever it is rebuilt, merged or copied. */
 function instrumentState(member: SimMember, state: State): State {
   const { raft, history, tuning, world } = member.shared;
@@ -225,12 +222,6 @@ function instrumentState(member: SimMember, state: State): State {
       const keysLeft = state.mergeStep(Math.min(keysMax, tuning.mergeKeysMax));
       checks.keysMatch("after a merge step");
       return keysLeft;
-    },
-    inflateStep: (bytesMax) => {
-      state.inflateStep(Math.min(bytesMax, inflatedBytesMax));
-      world.tally("inflation steps");
-      checks.keysMatch("after an inflation step");
-      checks.countsSavedBytes(checks.path, "after an inflation step");
     },
     walFrames: () => state.walFrames(),
     makeDurable: () => {

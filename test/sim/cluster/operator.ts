@@ -3,15 +3,13 @@ import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/e
 import { status } from "../../../proto/status.js";
 import { versionForClients } from "../../../src/base/versions.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
+import { memberVersionAt } from "../../support/versions.js";
 import { name } from "../checks/raft-checks.js";
 import { type CallOptions, call, type Port, type Reply } from "../clients/call.js";
 import type { RandomStream } from "../world/random.js";
 import type { World } from "../world/world.js";
 import { type SimCluster, toPeerUrl } from "./cluster.js";
 import type { SimMember } from "./member.js";
-
-/** The last cluster version without compression. */
-export const plainVersion = "3.8.0";
 
 /** Error messages that guarantee that the change was not proposed. */
 const refusals: readonly string[] = [
@@ -107,7 +105,7 @@ export class Operator {
   async downgrade(isEnabled: boolean): Promise<void> {
     const request = {
       action: isEnabled ? Action.ENABLE : Action.CANCEL,
-      version: versionForClients(plainVersion) ?? "",
+      version: versionForClients(memberVersionAt(-1)) ?? "",
     };
     await this.send(isEnabled ? "downgrade" : "upgrade", (port, options) =>
       call(port, options, (services, context) => services.maintenance.downgrade(request, context)),

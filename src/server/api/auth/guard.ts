@@ -20,11 +20,10 @@ const certificateRequired = {
   message: "authentication is disabled, so a client needs a certificate; to use passwords, run 'litectl auth enable'",
 };
 
-/** Ties client certificates to accounts. The caller of the first three must be an administrator, and they reject with a WireError. */
+/** Ties client certificates to accounts. The caller of the first two must be an administrator, and they reject with a WireError. */
 export interface AccountHooks {
   beforeAdd(user: string, options: WaitOptions): Promise<void>;
   beforeDelete(user: string, options: WaitOptions): Promise<void>;
-  beforeDowngrade(options: WaitOptions): Promise<void>;
   /** Whether the connection from `remote` has a certificate that is no longer accepted. */
   isCutOff(remote: string): boolean;
 }

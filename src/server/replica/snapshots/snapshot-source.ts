@@ -13,7 +13,6 @@ import { errorIfAborted, pause } from "../../../base/async/cancellation.js";
 import { pace, RateLimiter } from "../../../base/files/pacing.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
-import { copyBytesMax } from "../../maintenance/inflation.js";
 import type { StateUpkeep } from "../../maintenance/state-upkeep.js";
 import type { RaftCore } from "../../raft/core.js";
 import { type DiskSpace, freeBytesMin } from "../../space/policy/disk-thresholds.js";
@@ -172,7 +171,7 @@ export class SnapshotSource {
     const { state, diskSpace, dataDir } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
-    const neededBytes = copyBytesMax(state.reader) + freeBytesMin(space);
+    const neededBytes = state.reader.size().inUseBytes + freeBytesMin(space);
     if (space.freeBytes >= neededBytes) return;
     throw new SnapshotCancelled(
       "not enough disk space for a snapshot: the state must be copied and converted to the older cluster version, " +

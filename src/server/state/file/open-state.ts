@@ -189,10 +189,6 @@ class SqliteState implements State {
     return this.#store.writer.mergeStep(keysMax);
   }
 
-  inflateStep(bytesMax: number): void {
-    this.#store.writer.inflateStep(bytesMax);
-  }
-
   walFrames(): number | undefined {
     return this.#store.walFrames();
   }

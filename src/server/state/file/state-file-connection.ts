@@ -6,6 +6,7 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { invariant } from "../../../base/invariant.js";
+import { allowsFeature } from "../../../base/versions.js";
 import type { Throttle } from "../../sqlite/copy-rows.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../../sqlite/data-directory-files.js";
 import { Database } from "../../sqlite/database.js";
@@ -324,7 +325,7 @@ export class StateStore implements StateSource {
 
   /**
    * Writes a copy of the state, without free pages, to `path`, which must not exist. The copy is durable on return, and its key
-   * index is up to date. Its values are compressed or inflated, and its schema is downgraded, to match the cluster version.
+   * index is up to date. Its values are compressed, and its schema is downgraded, to match the cluster version.
    *
    * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
    * be read.
@@ -339,7 +340,7 @@ export class StateStore implements StateSource {
     try {
       if (this.#access instanceof StateWriter) this.#access.commit();
       const release = this.read(() => this.tables.meta.text("cluster_version"));
-      const conversion = release === undefined ? undefined : new ValueConversion(this.tables.revisions, release);
+      const conversion = allowsFeature(release, "compression") ? new ValueConversion(this.tables.revisions) : undefined;
       this.#database.vacuumInto(path, throttle, conversion);
       finishStateFile(path, (copy) => {
         if (conversion?.savedBytes) copy.write(() => copy.writer.addSavedBytes(conversion.savedBytes));

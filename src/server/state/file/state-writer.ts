@@ -2,12 +2,11 @@
 import { basename } from "node:path";
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { Database } from "../../sqlite/database.js";
-import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { PendingCounters } from "../index/pending-rows.js";
 import { RecentWriter } from "../index/writer.js";
 import type { WriterSlots } from "../index/writer-slots.js";
-import { plainPair, plainPairBytes } from "../kv/key-value-codec.js";
-import { idMax, type StoredRevision } from "../kv/revision-table.js";
+import { plainPairBytes } from "../kv/key-value-codec.js";
+import type { StoredRevision } from "../kv/revision-table.js";
 import { openTables, type StateTables } from "./state-tables.js";
 
 /** Keys per transaction when the whole index is merged. Committing in between lets SQLite checkpoint its WAL. */
@@ -21,8 +20,6 @@ export class StateWriter {
   readonly #recent: RecentWriter;
   /** The change of `saved_bytes` since the last commit. */
   #newSavedBytes = 0;
-  /** No change before this id is compressed. */
-  #inflatedUntil = 0n;
   /** Saves the state that is held in memory between commits. */
   beforeCommit: () => void = () => undefined;
 
@@ -48,25 +45,6 @@ export class StateWriter {
   /** Accounts for a change of {@link StateWriter.savedBytes}. Must be called inside a write transaction. */
   addSavedBytes(bytes: number): void {
     this.#newSavedBytes += bytes;
-  }
-
-  /** Inflates the next changes, up to an original size of about `bytesMax`, and commits. Returns whether any value is still compressed. */
-  inflateStep(bytesMax: number): boolean {
-    const { revisions } = this.tables;
-    return this.write(() => {
-      let bytes = 0;
-      for (const change of revisions.between(this.#inflatedUntil, idMax)) {
-        const kv = plainPair(change.kv);
-        if (kv !== change.kv) revisions.rewrite(change, kv);
-        this.#newSavedBytes -= kv.length - change.kv.length;
-        this.#inflatedUntil = change.id + 1n;
-        bytes += kv.length;
-        if (bytes >= bytesMax) return this.savedBytes !== 0;
-      }
-      if (this.savedBytes === 0) return false;
-      const problem = "its count of compressed bytes is wrong; replace this member";
-      throw new StorageFailure("corrupt", `${this.#database.path}: ${problem}`);
-    });
   }
 
   /** Runs `work` and commits, together with all uncommitted batches. Any exception makes the file unusable. */

@@ -8,7 +8,6 @@
 
 import { deflateRawSync, inflateRawSync, type ZlibOptions } from "node:zlib";
 import { errorCode } from "../../../base/error-values.js";
-import { compareVersions } from "../../../base/versions.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import { combineCrc32c, crc32c } from "./crc32c.js";
 import { dictionary } from "./dictionary.js";
@@ -25,11 +24,6 @@ const ratioMax = 7 / 8;
 /** Random bytes have about 162 different values in such a sample, text has up to 90, and base64 has 64. */
 const sample = { bytes: 256, distinctMax: 140 } as const;
 const seen = new Uint8Array(256);
-
-/** Whether all members can read compressed values. */
-export function supportsCompression(clusterVersion: string | undefined): boolean {
-  return clusterVersion !== undefined && compareVersions(clusterVersion, "3.9.0") >= 0;
-}
 
 /** A quick test that rules out small values, and those that are already compressed or encrypted. */
 export function mayCompress(value: Uint8Array): boolean {

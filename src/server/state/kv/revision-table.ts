@@ -120,7 +120,6 @@ export class RevisionTable {
   readonly #listedPuts: Statement<[string], PackedRow>;
   readonly #listedBytes: Statement<[string], [bigint | null]>;
   readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array, number | null]>;
-  readonly #rewrite: Statement<[...ReturnType<typeof rewrittenColumns>, bigint]>;
   readonly #savedByPrevious: Statement<[bigint, bigint], [number]>;
   readonly #get: Statement<[bigint], RevisionRow>;
   readonly #packed: Statement<[bigint, bigint, number], PackedRow>;
@@ -142,7 +141,6 @@ export class RevisionTable {
     this.#listedPuts = database.rawStatement(revisionSql.listedPuts);
     this.#listedBytes = database.rawStatement(revisionSql.listedBytes);
     this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv, size) VALUES (?, ?, ?, ?, ?, ?)");
-    this.#rewrite = database.statement("UPDATE rev SET crc = ?, kv = ?, size = ? WHERE id = ?");
     this.#savedByPrevious = database.rawStatement(revisionSql.savedByPrevious);
     this.#get = database.rawStatement(revisionSql.get);
     this.#packed = database.rawStatement(
@@ -175,11 +173,6 @@ export class RevisionTable {
     const crc = revisionChecksum(id, previous, deleted, pair);
     this.#insert.run(id, previous === 0n ? null : previous, deleted ? 1 : 0, crc, kv, sizeColumn(kv));
     return pair;
-  }
-
-  /** Replaces a change's pair with another form of it. */
-  rewrite(change: StoredRevision, kv: Uint8Array): void {
-    this.#rewrite.run(...rewrittenColumns(change, kv), change.id);
   }
 
   /** Throws StorageFailure `corrupt` if there is no such row. */

@@ -11,7 +11,7 @@
  *
  * No timestamps are recorded while the cluster may include a litecd release without time marks, because the members' states would diverge.
  */
-import { compareVersions } from "../../../base/versions.js";
+import { allowsFeature } from "../../../base/versions.js";
 import type { Caller } from "../auth/auth-types.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { StateSource } from "../file/state-tables.js";
@@ -20,14 +20,6 @@ import type { CommandBody } from "../types.js";
 import { closeGap, hasOpenGap } from "./history-gaps.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
 import type { Author, RevisionTimestamp } from "./timestamp-types.js";
-
-/** The first member version that supports time marks. */
-const timeMarksSince = "3.8.0";
-
-/** Whether all members support time marks. */
-export function supportsTimeMarks(clusterVersion: string | undefined): boolean {
-  return clusterVersion !== undefined && compareVersions(clusterVersion, timeMarksSince) >= 0;
-}
 
 /** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
 export const secondsMin = 1_796_083_200;
@@ -56,7 +48,7 @@ export class TimestampRecorder {
     const { meta, timestamps } = store.tables;
     const version = meta.text("cluster_version");
     // A cluster without a version was just bootstrapped, or was restored together with its timestamps. Both cases record timestamps.
-    this.#isRecording = version === undefined || supportsTimeMarks(version);
+    this.#isRecording = version === undefined || allowsFeature(version, "timeMarks");
     this.#seconds = meta.number("time") ?? 0;
     this.#reliableSeconds = meta.number("time_sure") ?? 0;
     this.#waitingFrom = meta.number("time_waiting") ?? 0;
@@ -111,7 +103,7 @@ export class TimestampRecorder {
 
   /** Called when the cluster version changes. Deletes all timestamps if the new version allows members that do not support time marks. */
   versionSet(store: StateStore, revision: number, version: string): void {
-    const isRecording = supportsTimeMarks(version);
+    const isRecording = allowsFeature(version, "timeMarks");
     if (isRecording === this.#isRecording) return;
     this.#isRecording = isRecording;
     store.tables.timestamps.clear();

@@ -4,14 +4,12 @@ import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { downgradeFile } from "../../../../src/server/sqlite/migrate-file.js";
 import { SelfCheck } from "../../../../src/server/state/checks/self-check.js";
 import { checkStateFile, receiveStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
 import { StateStore } from "../../../../src/server/state/file/state-file-connection.js";
 import { StateLoader } from "../../../../src/server/state/file/state-loader.js";
-import { stateSchema } from "../../../../src/server/state/schema.js";
-import { bytes, StateFixture } from "../state-fixture.js";
+import { bytes, StateFixture, toSchema5 } from "../state-fixture.js";
 
 let fixture: StateFixture;
 beforeEach(() => {
@@ -124,7 +122,7 @@ describe("a torn file", () => {
 
   it("of schema 5 with a key in both the key index and the staging table is refused", () => {
     save("torn.db");
-    downgradeFile("3.8", at("torn.db"), stateSchema);
+    toSchema5(at("torn.db"));
     const database = new BetterSqlite3(at("torn.db"));
     database.exec("INSERT INTO young SELECT * FROM cur LIMIT 1");
     database.close();

@@ -34,10 +34,6 @@ export class CompressingFixture extends StateFixture {
     this.state.switchFile(file, () => undefined);
   }
 
-  inflate(): void {
-    this.state.inflateStep(Number.POSITIVE_INFINITY);
-  }
-
   /** Commits, and checks the count of saved bytes and the column `size` against the inflated rows. Returns the count. */
   verifiedSavings(): number {
     this.state.commit();

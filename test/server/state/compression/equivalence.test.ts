@@ -41,11 +41,10 @@ const upkeep = {
   merge: (fixture: CompressingFixture) => fixture.merge(),
   sweep: (fixture: CompressingFixture) => fixture.state.compactStep(2),
   defragment: (fixture: CompressingFixture) => fixture.defragment(),
-  inflate: (fixture: CompressingFixture) => fixture.state.inflateStep(2000),
 };
 const upkeepName = fc.oneof(
   { weight: 4, arbitrary: fc.constant("nothing" as const) },
-  { weight: 1, arbitrary: fc.constantFrom("merge", "sweep", "sweep", "defragment", "inflate" as const) },
+  { weight: 1, arbitrary: fc.constantFrom("merge", "sweep", "sweep", "defragment" as const) },
 );
 const step = fc.record({
   body: command.map(withLargeValues),
@@ -114,19 +113,16 @@ describe("the rolling hash", () => {
     { $case: "put", value: put("a", compressible("new")) },
   ];
 
-  it.each([
-    ["compressed its old values", false, upkeep.defragment],
-    ["inflated its values", true, (fixture: CompressingFixture) => fixture.inflate()],
-  ])("is the same on a member that has %s, also after ignore_value", (_, compresses, convert) => {
+  it("is the same on a member that has compressed its old values, also after ignore_value", () => {
     const members = [openCompressing({ markIntervalEntries: 1 }), openCompressing({ markIntervalEntries: 1 })] as const;
     const [converted, untouched] = members;
     for (const member of members) {
-      member.compresses = compresses;
+      member.compresses = false;
       member.setVersion(versions.compressing);
       for (const key of ["a", "b"]) member.put(key, compressible(key));
     }
-    convert(converted);
-    expect([converted.verifiedSavings() > 0, untouched.verifiedSavings() > 0]).toEqual([!compresses, compresses]);
+    converted.defragment();
+    expect([converted.verifiedSavings() > 0, untouched.verifiedSavings() > 0]).toEqual([true, false]);
     for (const member of members) for (const body of reuse) member.ok(body);
     expect(converted.reader.stateMarks()).toEqual(untouched.reader.stateMarks());
     expect(new Set(converted.reader.stateMarks().map(({ hash }) => hash)).size).toBeGreaterThan(5);
@@ -152,7 +148,7 @@ describe("the count of saved bytes", () => {
     expect(fixture.verifiedSavings()).toBe(0);
   });
 
-  it("follows a defragmentation, which compresses or inflates as the cluster version requires", () => {
+  it("follows a defragmentation, which compresses the plain values", () => {
     const fixture = openCompressing();
     fixture.setVersion(versions.compressing);
     for (const round of [1, 2]) {
@@ -162,10 +158,6 @@ describe("the count of saved bytes", () => {
     const [before, { hash }] = [fixture.verifiedSavings(), fixture.reader.hashKv(0)];
     fixture.defragment();
     expect(fixture.verifiedSavings()).toBeGreaterThan(1.5 * before);
-    expect(fixture.reader.hashKv(0).hash).toBe(hash);
-    fixture.setVersion(versions.plain);
-    fixture.defragment();
-    expect(fixture.verifiedSavings()).toBe(0);
     expect(fixture.reader.hashKv(0).hash).toBe(hash);
   });
 
@@ -178,30 +170,5 @@ describe("the count of saved bytes", () => {
     expect(restarted.verifiedSavings()).toBe(committed);
     fill(restarted, 2);
     expect(restarted.verifiedSavings()).toBe(fixture.verifiedSavings());
-  });
-
-  it("falls to 0 in an inflation that crashes after each step", () => {
-    let fixture = openCompressing({ groupCommit: true });
-    fill(fixture, 1);
-    const { hash } = fixture.reader.hashKv(0);
-    const counts = [fixture.verifiedSavings()];
-    // A restart scans from the first row again, so a fixed step would end before the first compressed one.
-    for (let bytesMax = 1000; counts.at(-1) !== 0; bytesMax += 1000) {
-      fixture.state.inflateStep(bytesMax);
-      fixture = openCompressing({ groupCommit: true }, fixture);
-      counts.push(fixture.verifiedSavings());
-      expect(fixture.reader.hashKv(0).hash).toBe(hash);
-    }
-    expect(counts.length).toBeGreaterThan(2);
-  });
-
-  it("falls to 0 although ignore_value copies a compressed value during the inflation", () => {
-    const fixture = openCompressing({ groupCommit: true });
-    fill(fixture, 1);
-    fixture.state.inflateStep(1000);
-    fixture.put("k8", "", { ignoreValue: true });
-    fixture.inflate();
-    expect(fixture.verifiedSavings()).toBe(0);
-    expect(fixture.list("k8")).toEqual([`k8=${compressible(18)}`]);
   });
 });

@@ -4,13 +4,7 @@ import { describe, expect, it } from "vitest";
 import { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { Command } from "../../../../proto/gen/internal/command.js";
 import { StorageFailure } from "../../../../src/server/sqlite/storage-errors.js";
-import {
-  decodeCommand,
-  encodeCommand,
-  hasCompressedValues,
-  inflateCommand,
-  listPuts,
-} from "../../../../src/server/state/command-codec.js";
+import { decodeCommand, encodeCommand, listPuts } from "../../../../src/server/state/command-codec.js";
 import {
   compress,
   compressedBytesMin,
@@ -18,7 +12,6 @@ import {
   mayCompress,
   originalBytes,
   originalCrc32c,
-  supportsCompression,
 } from "../../../../src/server/state/kv/compression.js";
 import { crc32c } from "../../../../src/server/state/kv/crc32c.js";
 import { dictionary } from "../../../../src/server/state/kv/dictionary.js";
@@ -80,10 +73,6 @@ describe("a value", () => {
     const value = noise(4096).map((byte) => byte % 136);
     expect(mayCompress(value)).toBe(true);
     expect(compress(value)).toBeUndefined();
-  });
-
-  it("may be compressed from cluster version 3.9 on", () => {
-    expect([undefined, "3.8.0", "3.9.0", "3.10.0"].map(supportsCompression)).toEqual([false, false, true, true]);
   });
 });
 
@@ -187,12 +176,10 @@ describe("a command", () => {
     ]);
   });
 
-  it.each([single, nested])("inflates to the bytes of the plain $$case", (body) => {
+  it.each([single, nested])("is shorter than the plain $$case", (body) => {
     const plain = encodeCommand(request, body, caller);
     const data = encodeCommand(request, body, caller, compressedValues(body));
-    expect([hasCompressedValues(plain), hasCompressedValues(data)]).toEqual([false, true]);
     expect(data.length).toBeLessThan(plain.length / 2);
-    expectSameBytes(inflateCommand(data), plain);
     // Encoding must not have changed the caller's request.
     expectSameBytes(encodeCommand(request, body, caller), plain);
   });

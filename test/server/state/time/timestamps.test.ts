@@ -4,15 +4,13 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { rowChecksum } from "../../../../src/server/sqlite/checksum.js";
-import { downgradeFile } from "../../../../src/server/sqlite/migrate-file.js";
 import type { Caller } from "../../../../src/server/state/auth/auth-types.js";
 import { encodeCommand, encodeTimeMark } from "../../../../src/server/state/command-codec.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
-import { stateSchema } from "../../../../src/server/state/schema.js";
 import { packSpan } from "../../../../src/server/state/time/timestamp-milliseconds.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
 import { AuthFixture } from "../auth/auth-fixture.js";
-import { bytes, clusterId, memberId, none, put, StateFixture, toEnd } from "../state-fixture.js";
+import { bytes, clusterId, memberId, none, put, StateFixture, toEnd, toSchema5 } from "../state-fixture.js";
 
 /** 2027-01-01T00:00:00Z, in Unix seconds. */
 const newYear = 1_798_761_600;
@@ -352,7 +350,7 @@ describe("millisecond timestamps", () => {
     fixture.put("a", "");
     fixture.state.close();
     const path = join(fixture.dir, fixture.state.file);
-    downgradeFile("3.8", path, stateSchema);
+    toSchema5(path);
     const database = new BetterSqlite3(path);
     const crc = rowChecksum(["time_ms_until", 2n]);
     database.prepare("UPDATE meta SET v = ?, crc = ? WHERE k = 'time_ms_until'").run(2n, crc);
