@@ -9,11 +9,13 @@ import { loadHelpClass } from "@oclif/core/help";
 import type { LoadOptions } from "@oclif/core/interfaces";
 import { areAnyProtected } from "../admin/connection/private-files.js";
 import { virtualProcess } from "../base/command-process.js";
+import { goBoolean } from "../base/go/go-boolean.js";
 import { formatDuration, InputError } from "../base/go/go-formats.js";
 import type { CopySource } from "./backup/open-copy.js";
 import { backupPointFlags, copyFlags } from "./command-line/backup-flags.js";
 import { type CommandLine, parseCommandLine } from "./command-line/etcdctl-grammar.js";
 import {
+  acceptLossVariable,
   contextFlags,
   defaultValue,
   type FlagTable,
@@ -89,10 +91,11 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
       throw await this.usageError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
     if (this.ctor.strict && args.length > 0)
       throw badArguments(`'${this.ctor.id.replaceAll(":", " ")}' takes no arguments`);
-    this.given = given;
-    this.args = args;
     if ("from-backup" in own) checkCopyFlags(given);
-    await this.execute({ args, argsBeforeDashes, flags: flagValues(own, given) });
+    const acceptsLoss = "accept-loss" in own && goBoolean(process.env[acceptLossVariable]) === true;
+    this.given = acceptsLoss ? new Map([["accept-loss", true], ...given]) : given;
+    this.args = args;
+    await this.execute({ args, argsBeforeDashes, flags: flagValues(own, this.given) });
   }
 
   /**
@@ -211,6 +214,8 @@ function checkCopyFlags(given: ReadonlyMap<string, FlagValue>): void {
   if (/^\w+:\/\//.test(String(given.get("from-snapshot")))) throw badArguments("a URL needs --from-backup");
   for (const name of ["identity", "timeline"])
     if (given.has(name) && source !== "from-backup") throw badArguments(`--${name} requires --from-backup`);
+  if (given.has("accept-loss") && source !== "from-snapshot")
+    throw badArguments("--accept-loss requires --from-snapshot");
   for (const name of ["temp-dir", "no-keep"])
     if (given.has(name) && source === undefined)
       throw badArguments(`--${name} requires --from-backup or --from-snapshot`);

@@ -79,7 +79,7 @@ function dataDiffers(facts: Facts): Outcome {
     meaning:
       "Reads return different results depending on the member. This indicates corruption and does not repair itself.",
     help: `Back up each member with 'litectl snapshot save'. Then remove the corrupt member and ${rejoinAdvice(facts)}.`,
-    helpWithoutQuorum: `Back up each member with 'litectl snapshot save'. ${restoreQuorumAdvice}`,
+    helpWithoutQuorum: `Back up each member with 'litectl snapshot save --accept-loss'. ${restoreQuorumAdvice}`,
   };
   return { findings: [finding], unseen };
 }

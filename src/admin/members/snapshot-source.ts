@@ -1,8 +1,9 @@
 /** Chooses the member to take a snapshot from. A member that is cut off from its peers still sends one, without the latest writes. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { CallOptions } from "../../client/index.js";
+import { type CallOptions, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, errorText } from "../error-text.js";
+import { readPage } from "./http-pages.js";
 
 export interface Source {
   readonly endpoint: string;
@@ -11,14 +12,11 @@ export interface Source {
   readonly doubt: string | undefined;
 }
 
-/** Describes why a snapshot from a member without a leader may be stale. */
-export function staleSource(endpoint: string): string {
-  return `${endpoint} has no leader or is paused for lack of disk space, so its data may lack the latest writes`;
-}
+const healthPath = "/health?exclude=NOSPACE&exclude=CORRUPT";
 
 /**
  * Returns the first endpoint that serves a linearizable read. If there is none, returns the one that has applied the most entries.
- * Propagates an RPC error if no endpoint reports its status.
+ * Propagates an RPC error if no endpoint reports its status, or if the user lacks a permission.
  */
 export async function findSource(
   cluster: ConnectedCluster,
@@ -38,7 +36,7 @@ export async function findSource(
       status,
       doubt: await findDoubt(cluster, { endpoint, status }, cluster.at(endpoint, call)),
     };
-    if (source.doubt === undefined && !status.isLearner) return source;
+    if (source.doubt === undefined) return source;
     others.push(source);
     throw new Error(source.doubt);
   };
@@ -56,21 +54,29 @@ export async function findSource(
   }
 }
 
+/** A member that reports no leader is asked too, because an election may be about to end. */
 async function findDoubt(
-  { client }: ConnectedCluster,
+  cluster: ConnectedCluster,
   { endpoint, status }: Omit<Source, "doubt">,
   call: CallOptions,
 ): Promise<string | undefined> {
-  if (status.leader === 0n) return staleSource(endpoint);
-  // A learner serves no linearizable reads, so it is only the last resort.
-  if (status.isLearner) return undefined;
+  const { raw } = cluster.client;
   try {
+    // A learner refuses linearizable RPCs, but its health check makes such a read.
+    if (status.isLearner) await readPage(cluster.web(endpoint), healthPath, cluster.deadline().timeoutMs);
     // etcd 3.4 ignores `linearizable` in MemberList.
-    if (status.version.startsWith("3.4.")) await client.raw.kv.range({ key: Uint8Array.of(0), countOnly: true }, call);
-    else await client.raw.cluster.memberList({ linearizable: true }, call);
+    else if (status.version.startsWith("3.4.")) await raw.kv.range({ key: Uint8Array.of(0), countOnly: true }, call);
+    else await raw.cluster.memberList({ linearizable: true }, call);
     return undefined;
   } catch (error) {
-    const reason = deadlineCause(error) ?? errorText(error);
-    return `a linearizable read at ${endpoint} failed (${reason}), so its data may lack the latest writes`;
+    if (isEtcdError(error, "PermissionDenied") || isEtcdError(error, "UserEmpty")) throw error;
+    const read = status.isLearner
+      ? `the /health check of the learner ${endpoint}`
+      : `a linearizable read at ${endpoint}`;
+    const problem =
+      status.leader === 0n
+        ? `${endpoint} has no leader or is paused for lack of disk space`
+        : `${read} failed (${deadlineCause(error) ?? errorText(error)})`;
+    return `${problem}, so its data may lack the latest writes`;
   }
 }

@@ -19,7 +19,7 @@ import { type CopyOptions, type OpenState, WireError } from "../../server/offlin
 import type { CopyFlags } from "../command-line/backup-flags.js";
 import { badArguments } from "../failure.js";
 import { Session, type SessionConfig } from "../session/session.js";
-import { warnIfIncomplete } from "../snapshot/offline-tools.js";
+import { checkComplete, warnIfIncomplete } from "../snapshot/offline-tools.js";
 import { writeError } from "../terminal/streams.js";
 import { checkCertain, parseTarget, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
 import { printable } from "./backup-timelines.js";
@@ -37,6 +37,7 @@ export interface CopySource extends CopyFlags {
 export async function openCopy(config: SessionConfig, source: CopySource): Promise<Session> {
   const { "from-snapshot": snapshot, "from-backup": url } = source;
   const options = { tempDir: source["temp-dir"] || tmpdir(), keeps: !source["no-keep"] };
+  if (url === "") await checkComplete(snapshot, { ...source, "skip-hash-check": true });
   const state = url === "" ? await openSnapshot(snapshot, options) : await openBackup(source, options);
   const closing = new AbortController();
   const call = serveFrozen(state.reader, (error) => closing.abort(error));

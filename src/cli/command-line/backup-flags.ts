@@ -3,7 +3,7 @@
 import * as Flags from "@oclif/core/flags";
 import { badArguments } from "../failure.js";
 import { singleArgument } from "./argument-checks.js";
-import { atFlag, type FlagValues, identityVariable, integer, list } from "./flags.js";
+import { acceptLossFlag, atFlag, type FlagValues, identityVariable, integer, list } from "./flags.js";
 
 export const timelineFlag = Flags.string({
   summary: "timeline of the backup, or a unique prefix of its ID; see 'backup list'",
@@ -29,6 +29,7 @@ export const tempDirFlag = Flags.string({
 
 /** The flags of the commands that can read a snapshot or a backup instead of a cluster. */
 export const copyFlags = {
+  "accept-loss": acceptLossFlag,
   "from-backup": Flags.string({ summary: "read from the backup at s3://BUCKET/PREFIX or file:///PATH", default: "" }),
   "from-snapshot": Flags.string({ summary: "read from this snapshot file of litecd or etcd", default: "" }),
   ...backupSourceFlags,

@@ -77,6 +77,14 @@ export function valueType(flag: Flag): string | undefined {
 /** Names the files that decrypt a backup if `--identity` is not given. */
 export const identityVariable = "LITECTL_IDENTITY";
 
+/** Sets `--accept-loss` for callers that cannot add a flag, such as kubespray. */
+export const acceptLossVariable = "LITECTL_ACCEPT_LOSS";
+export const acceptLossAdvice = `pass --accept-loss or set ${acceptLossVariable}=true`;
+
+export const acceptLossFlag = Flags.boolean({
+  summary: `accept a member or state file that may lack the latest writes; by default $${acceptLossVariable}`,
+});
+
 /** The `--at` flag. Every command with a flag for a past revision also accepts `--at`, which takes a time instead. */
 export const atFlag = Flags.string({
   summary: "a time instead of a revision: 14:00, 'yesterday 14:00', 2026-12-21T14:00:30.250Z or '10m ago'",

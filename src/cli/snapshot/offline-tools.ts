@@ -3,7 +3,7 @@
 import * as Flags from "@oclif/core/flags";
 import { utf8Path } from "../../base/files/file-names.js";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
-import type { FlagValues } from "../command-line/flags.js";
+import { acceptLossAdvice, acceptLossFlag, type FlagValues } from "../command-line/flags.js";
 import { ExitCode, Failure } from "../failure.js";
 import { writeLog } from "../terminal/streams.js";
 
@@ -40,14 +40,14 @@ export async function warnIfIncomplete(path: string): Promise<void> {
 
 /** The flags of a command that copies a snapshot or a state file. */
 export const stateFileFlags = {
-  "accept-loss": Flags.boolean({ summary: "accept the state file of a killed member, which may lack the last writes" }),
+  "accept-loss": acceptLossFlag,
   "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
 };
 
 /** Throws Failure (exit code 1) if a copy of the file could lose writes. A state file has no digest, so it needs `--skip-hash-check`. */
 export async function checkComplete(path: string, flags: FlagValues<typeof stateFileFlags>): Promise<void> {
   if (!flags["skip-hash-check"] || flags["accept-loss"] || !(await mayLackWrites(path))) return;
-  throw new Failure(ExitCode.Error, `${incompleteText}. ${incompleteHint} To go on without them, pass --accept-loss.`);
+  throw new Failure(ExitCode.Error, `${incompleteText}. ${incompleteHint} To go on without them, ${acceptLossAdvice}.`);
 }
 
 /** Converts an error to a Failure. Strips the "etcdserver: " prefix, which etcdutl's messages do not have. */

@@ -6,10 +6,11 @@ import { fileName } from "../../base/files/file-names.js";
 import { byteText } from "../../base/go/go-formats.js";
 import { isSystemError, openFailure, systemErrorMessage } from "../../base/go/system-errors.js";
 import type { CallOptions } from "../../client/index.js";
+import { acceptLossAdvice } from "../command-line/flags.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import type { Amount } from "../terminal/progress-line.js";
-import { writeBytes } from "../terminal/streams.js";
+import { writeBytes, writeError } from "../terminal/streams.js";
 
 interface SaveOptions {
   /** A file, or `-` for stdout. */
@@ -115,13 +116,14 @@ export async function selectSource(session: Session, signal?: AbortSignal): Prom
 }
 
 /**
- * Like `selectSource`, but throws Failure if the member's data may be stale. A stale snapshot looks recent, so retention would remove good
- * ones in its favour, and `snapshot verify --max-age` would still pass.
+ * Like `selectSource`, but throws Failure if the member's data may be stale, unless `--accept-loss` is set. A stale snapshot looks recent,
+ * so retention would remove good ones in its favour, and `snapshot verify --max-age` would still pass.
  */
 export async function selectCurrentSource(session: Session, signal?: AbortSignal): Promise<Source> {
   const source = await selectSource(session, signal);
   if (source.doubt === undefined) return source;
-  throw snapshotFailure(
-    `${source.doubt}; to take a snapshot anyway, run 'litectl snapshot save' with only that endpoint`,
-  );
+  if (session.given.get("accept-loss") !== true)
+    throw snapshotFailure(`${source.doubt}; use a member that is in the quorum, or ${acceptLossAdvice}`);
+  await writeError(`Warning: ${source.doubt}`);
+  return source;
 }

@@ -312,7 +312,10 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
       stdout: stale,
     });
     expect(readdirSync(backups)).toEqual(saved);
-    expect(snapshot(small.endpoint, "save", join(backups, "anyway.db"))).toMatchObject({ status: 0, stderr: stale });
+    expect(snapshot(small.endpoint, "save", "--accept-loss", join(backups, "anyway.db"))).toMatchObject({
+      status: 0,
+      stderr: stale,
+    });
   });
 
   it("the leader of three transfers leadership, pauses, rejects clients, restarts and catches up", async () => {

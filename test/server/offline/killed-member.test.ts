@@ -59,6 +59,12 @@ it.each(["SIGKILL", "SIGTERM"] as const)(
       const { exitCode, stderr } = await litectl(["utl", ...args]);
       expect([args, exitCode, stderr.includes("may lack the last writes")]).toEqual([args, 0, signal === "SIGKILL"]);
     }
+    for (const command of ["get", "export"]) {
+      const args = [command, `--from-snapshot=${file}`, ...(command === "get" ? ["key"] : [])];
+      const { exitCode, stderr } = await litectl(args);
+      expect([exitCode, stderr.includes("--accept-loss")]).toEqual(signal === "SIGKILL" ? [1, true] : [0, false]);
+      expect(await litectl(args, { LITECTL_ACCEPT_LOSS: "1" })).toMatchObject({ exitCode: 0 });
+    }
     const output = join(member.dataDir, "copy");
     for (const args of [
       ["restore", file, "--data-dir", output],

@@ -5,7 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import { milliseconds } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
-import { duration, integer, list, seconds } from "../../command-line/flags.js";
+import { acceptLossFlag, duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import type { StorePlan } from "../../snapshot/agent/store-destination.js";
 
@@ -13,7 +13,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
   static override summary = "Takes snapshots on a schedule, verifies them and removes old ones";
   static override isDestructive = false;
   static override description =
-    "Saves a snapshot from the first endpoint that responds, verifies it, and then removes snapshots beyond --keep or\n" +
+    "Saves a snapshot from the first member that is up to date, verifies it, and then removes snapshots beyond --keep or\n" +
     "older than --keep-for. The newest is always kept. A failed snapshot is retried without waiting for --interval.\n" +
     "If the revision falls or the cluster ID changes, the agent warns, and keeps earlier snapshots until you delete them.\n" +
     "Use --after-save to copy snapshots elsewhere. If that command fails or times out, it is retried while the snapshot\n" +
@@ -31,6 +31,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
   ];
   static override args = { directory: Args.string({ required: true }) };
   static override flags = {
+    "accept-loss": acceptLossFlag,
     "after-save": Flags.string({
       summary: "shell command to run for each new snapshot; $1 is the file or its URL",
       default: "",

@@ -4,9 +4,9 @@ import * as Args from "@oclif/core/args";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
-import { badArguments } from "../../failure.js";
+import { acceptLossFlag } from "../../command-line/flags.js";
+import { badArguments, ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
-import type { Session } from "../../session/session.js";
 import { saveSnapshot, selectCurrentSource, snapshotFailure } from "../../snapshot/save-snapshot.js";
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
@@ -16,6 +16,7 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
   static override isDestructive = false;
   static override description =
     "Saves the data of one member. With a context, uses a member that is in the quorum, unless you pass --member.\n" +
+    "Fails if the member may lack acknowledged writes, as without a quorum, unless you pass --accept-loss.\n" +
     "The file appears only when complete, and only its owner can read it. Output to a pipe or device is streamed. Use - for\n" +
     "stdout; messages then go to stderr.";
   static override examples = [
@@ -23,6 +24,7 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
     "litectl snapshot save - | ssh backup.example.com 'cat > backup.db'",
   ];
   static override args = { filename: Args.string({ required: true }) };
+  static override flags = { "accept-loss": acceptLossFlag };
 
   protected async execute({ args }: Call<typeof SnapshotSave>): Promise<void> {
     const path = singleArgument(args, "snapshot save expects one argument <filename>");
@@ -33,29 +35,18 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
       throw snapshotFailure(`snapshot must be requested to one selected node, not multiple ${list}`);
     }
     const limit = session.isDeadlineGiven ? session.deadline() : noDeadline;
-    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await selectCurrentSource(session)).endpoint;
-    const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const toStdout = isStandardOutput(path);
     if (toStdout && process.stdout.isTTY)
       throw badArguments("cannot write a snapshot to a terminal: give a file name or use a pipe");
+    const { endpoint } = await selectCurrentSource(session).catch((error: unknown) => {
+      throw session.failure(error, ExitCode.Interrupted);
+    });
+    const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const target = toStdout ? "-" : path;
     const version = await withProgress((onProgress) => saveSnapshot(session, { path: target, call, onProgress }));
     const message = `Snapshot saved at ${path}${version === "" ? "" : `\nServer version ${version}`}`;
     await (toStdout ? writeError(message) : writeOut(`${message}\n`));
-    await warnIfStale(session, endpoint);
   }
-}
-
-/**
- * Warns that the snapshot may be stale if the member has no leader. A failed Status call is ignored, because the snapshot is already saved.
- */
-async function warnIfStale(session: Session, endpoint: string): Promise<void> {
-  const status = await session.raw.maintenance
-    .status({}, session.at(endpoint, { timeoutMs: 1_000 }))
-    .catch(() => undefined);
-  if (status?.leader !== 0n) return;
-  const { staleSource } = await import("../../../admin/members/snapshot-source.js");
-  await writeError(`Warning: ${staleSource(endpoint)}`);
 }
 
 function withProgress<T>(work: (onProgress: (amount: Amount) => void) => Promise<T>): Promise<T> {

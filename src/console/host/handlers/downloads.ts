@@ -57,9 +57,7 @@ export class Downloads {
       [...new Set([...cluster.endpoints, ...advertised])],
       context.options.signal,
     );
-    const doubt = source.status.isLearner
-      ? `${source.endpoint} is a learner, so its data may lack the latest writes`
-      : source.doubt;
+    const { doubt } = source;
     if (doubt !== undefined && allowsStale !== true) return { doubt };
     const open: Source["open"] = (signal) =>
       context.client.maintenance.snapshot(cluster.at(source.endpoint, { signal }));
