@@ -105,22 +105,6 @@ describe("a certificate from before its user's deletion", () => {
     for (const credentials of [before, lost]) await expectRejected(cluster, first, credentials);
   });
 
-  it("stays rejected after a downgrade, during which no user can be deleted", async () => {
-    await using cluster = await ManagedCluster.start(1, [...flags, "--downgrade-check-time=100ms"]);
-    const [first, root] = [cluster.member(0), cluster.connect()];
-    await addUser(root, "app");
-    // As if an earlier release deleted this user during the downgrade.
-    const unlisted = await signOffline(first, "gone");
-    await root.raw.maintenance.downgrade({ action: Action.ENABLE, version: "3.6" });
-    await vi.waitFor(async () => expect((await root.raw.maintenance.status({})).storageVersion).toBe("3.6.0"), 20_000);
-    await expect(root.auth.users.delete("app")).rejects.toThrow("cannot delete a user during an upgrade or downgrade");
-
-    await root.raw.maintenance.downgrade({ action: Action.CANCEL, version: "" });
-    await vi.waitFor(() => root.auth.users.delete("app"), 20_000);
-    await addUser(root, "gone");
-    await expectRejected(cluster, first, unlisted);
-  });
-
   it.skipIf(!hasReleasedCommits)(
     "is rejected if the user was deleted before an upgrade, and a downgrade still works",
     async () => {

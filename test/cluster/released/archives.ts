@@ -20,6 +20,13 @@ export const endings = [
   [3, "SIGKILL"],
 ] as const;
 
+/** How far 0c53fa8 had come in a downgrade to member version 3.8 when it stopped, and the number of members. */
+export const downgradeStages = [
+  ["enabled", 1],
+  ["inflating", 1],
+  ["converted", 3],
+] as const;
+
 /** A temporary folder that is packed into an archive, or unpacked from one. */
 export class Archive implements Disposable {
   readonly directory = mkdtempSync(join(tmpdir(), "litecd-released-"));

@@ -6,14 +6,16 @@ import BetterSqlite3 from "better-sqlite3";
 import { describe, expect, it } from "vitest";
 import { certificatesIn, readInputFile } from "../../../src/admin/credentials/certificate-facts.js";
 import { issueOffline } from "../../../src/admin/credentials/client-certificates.js";
+import { createQueue } from "../../../src/client/concurrency/index.js";
 import { createClient } from "../../../src/client/index.js";
 import { litectl } from "../../cli/captured.js";
 import { restoreFlags, run } from "../../cli/utl/filled-member.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
+import { compressible } from "../../support/compressible.js";
 import { ManagedCluster } from "../../support/managed.js";
 import { Member, residentLitecd } from "../../support/member.js";
 import { BackupFolder, healthy, polling } from "../backup/backup-folder.js";
-import { Archive, describeStore, endings, releases, since } from "./archives.js";
+import { Archive, describeStore, downgradeStages, endings, releases, since } from "./archives.js";
 
 const flags = ["--unsafe-no-fsync", ...quickTicks];
 
@@ -30,6 +32,27 @@ async function expectWhole(archive: Archive, size: number): Promise<void> {
   await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
   await client.put("later", "1");
   await expect.poll(async () => (await client.maintenance.status()).storageVersion, polling).toBe("3.7.0");
+  expect((await client.maintenance.status()).downgradeTo).toBeUndefined();
+}
+
+async function expectRestored(archive: Archive, source: "snapshot" | "backup"): Promise<void> {
+  await using member = await Member.create(residentLitecd, flags);
+  const from = source === "snapshot" ? archive.path("snapshot.db") : pathToFileURL(archive.path("backup")).href;
+  await run(source, "restore", from, ...restoreFlags(member, [member]));
+  await member.start();
+  const { history: _, ...expected } = archive.expected;
+  expect(await describeMember(member)).toMatchObject(expected);
+}
+
+/** Runs a query with one result row on the first member's state file. */
+function queryState(archive: Archive, sql: string): unknown {
+  const files = archive.path("m1/member");
+  const state = new BetterSqlite3(join(files, readdirSync(files).find((name) => /^state-\d+\.db$/.test(name))!));
+  try {
+    return state.prepare(sql).raw().get();
+  } finally {
+    state.close();
+  }
 }
 
 describe.each(releases)("the data of %s", (release) => {
@@ -65,11 +88,7 @@ it.each(since("084324b"))("a context of %s is read", async (release) => {
 describe.each(since("1548cd9"))("of %s", (release) => {
   it("a backup restores", async () => {
     using archive = Archive.unpack(release, "files");
-    await using member = await Member.create(residentLitecd, flags);
-    await run("backup", "restore", pathToFileURL(archive.path("backup")).href, ...restoreFlags(member, [member]));
-    await member.start();
-    const { history: _, ...expected } = archive.expected;
-    expect(await describeMember(member)).toMatchObject(expected);
+    await expectRestored(archive, "backup");
   });
 
   it("a cluster from init starts, and its bundle is read", async () => {
@@ -85,12 +104,43 @@ describe.each(since("1548cd9"))("of %s", (release) => {
   });
 });
 
+it.each(since("0c53fa8"))("the compressed values and the queue of %s are usable", async (release) => {
+  using archive = Archive.unpack(release, "1-SIGTERM");
+  expect(queryState(archive, "SELECT count(size) > 10 FROM rev")).toEqual([1]);
+  await using member = await Member.create(residentLitecd, flags);
+  cpSync(archive.path("m1"), member.dataDir, { recursive: true });
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint, timeoutMs: polling.timeout });
+  const queue = createQueue<string>(client, "jobs");
+  expect(await queue.size()).toEqual({ pending: 2, dead: 1 });
+  expect(await queue.add("again", { id: "one" })).toMatchObject({ isDuplicate: true });
+  const [done, stop] = [[] as string[], new AbortController()];
+  await queue.work(({ data }) => done.push(data) === 2 && stop.abort(), { signal: stop.signal });
+  expect(done).toEqual(["first", compressible("second")]);
+});
+
+describe.each(downgradeStages)("a downgrade to 3.8 that 0c53fa8 left %s", (stage, size) => {
+  const unpack = () => Archive.unpack("0c53fa8", `downgrade-${stage}`);
+
+  it("is cancelled, and the cluster is upgraded", async () => {
+    using inspected = unpack();
+    const sql = `SELECT (SELECT v FROM meta WHERE k = 'downgrade_target'), (SELECT v FROM meta WHERE k = 'cluster_version'),
+      (SELECT user_version FROM pragma_user_version), count(size) > 0, max(length(kv)) > 100000 FROM rev`;
+    const stored = { enabled: ["3.9.0", 6, 1, 0], inflating: ["3.8.0", 6, 1, 1], converted: ["3.8.0", 5, 0, 1] };
+    expect(queryState(inspected, sql)).toEqual(["3.8.0", ...stored[stage]]);
+    using archive = unpack();
+    await expectWhole(archive, size);
+  });
+
+  it.each(["snapshot", "backup"] as const)("restores from a %s", async (source) => {
+    using archive = unpack();
+    await expectRestored(archive, source);
+  });
+});
+
 it("keys that ebcdee7 left in its staging table are taken over", async () => {
   using archive = Archive.unpack("ebcdee7", "staged");
-  const files = archive.path("m1/member");
-  const state = new BetterSqlite3(join(files, readdirSync(files).find((name) => /^state-\d+\.db$/.test(name))!));
-  expect(state.prepare("SELECT count(*) FROM young").pluck().get()).toBeGreaterThan(0);
-  state.close();
+  expect(queryState(archive, "SELECT count(*) > 0 FROM young")).toEqual([1]);
   await expectWhole(archive, 1);
 });
 

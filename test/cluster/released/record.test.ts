@@ -1,17 +1,20 @@
-/** Writes the archives of the releases that LITECD_RECORD_RELEASES lists, such as "7b3b043". Run it once for each new release. */
+/** Writes the archives of the releases that LITECD_RECORD_RELEASES lists, such as "0c53fa8". Run it once for each new release. */
 import { execFile } from "node:child_process";
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
+import type * as concurrency from "../../../src/client/concurrency/index.js";
 import { bytes, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { Cluster } from "../../support/cluster.js";
+import { compressible } from "../../support/compressible.js";
 import { ManagedCluster } from "../../support/managed.js";
 import { Member, type Program } from "../../support/member.js";
 import { releasesToRecord } from "../../support/settings.js";
-import { BackupFolder, caughtUp, shortLog, write } from "../backup/backup-folder.js";
+import { BackupFolder, caughtUp, polling, shortLog, write } from "../backup/backup-folder.js";
 import { buildReleasedVersion, releasedCommits } from "../released-version.js";
-import { Archive, describeStore, endings, since } from "./archives.js";
+import { Archive, describeStore, downgradeStages, endings, since } from "./archives.js";
 
 const flags = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
 
@@ -30,6 +33,23 @@ async function fill(client: EtcdClient): Promise<void> {
   await client.delete("key/5");
 }
 
+/** Leaves a dead job and two pending ones, written by the release's own SDK. */
+async function fillQueue({ args }: Program, endpoints: readonly string[]): Promise<void> {
+  const load = (path: string): Promise<unknown> => import(pathToFileURL(join(args[0]!, "../../dist/lib", path)).href);
+  const sdk = (await load("index.js")) as { createClient: typeof createClient };
+  const { createQueue } = (await load("concurrency.js")) as typeof concurrency;
+  await using client = sdk.createClient({ endpoints });
+  const queue = createQueue<string>(client, "jobs", { maxAttempts: 1 });
+  await queue.add("dead");
+  const stop = new AbortController();
+  const working = queue.work(() => Promise.reject(new Error("failed")), { signal: stop.signal, onError: () => 0 });
+  await expect.poll(() => queue.size(), polling).toEqual({ pending: 0, dead: 1 });
+  stop.abort();
+  await working;
+  await queue.add("first", { id: "one" });
+  await queue.add(compressible("second"));
+}
+
 function litectl({ command, args }: Program, argv: readonly string[], env = {}) {
   return promisify(execFile)(command, [join(args[0]!, "../litectl.js"), ...argv], { env });
 }
@@ -37,12 +57,14 @@ function litectl({ command, args }: Program, argv: readonly string[], env = {}) 
 describe.each(releasedCommits)("%s", { timeout: 300_000 }, (commit) => {
   const release = commit.slice(0, 7);
   const isWanted = releasesToRecord.includes(release);
+  const hasQueues = since("0c53fa8").includes(release);
 
   it.runIf(isWanted).each(endings)("writes with %i members until %s", async (size, signal) => {
     using archive = new Archive(release, `${size}-${signal}`);
     await using cluster = await Cluster.start({ program: await buildReleasedVersion(commit), size, flags });
     await using client = createClient({ endpoints: cluster.endpoints });
     await fill(client);
+    if (hasQueues) await fillQueue(cluster.member(1).program, cluster.endpoints);
     const expected = await describeStore(client);
     const codes = await Promise.all(cluster.members.map((member) => member.end(signal)));
     expect(new Set(codes)).toEqual(new Set([signal === "SIGTERM" ? 0 : signal]));
@@ -59,6 +81,7 @@ describe.each(releasedCommits)("%s", { timeout: 300_000 }, (commit) => {
     if (hasBackup) await caughtUp(member);
     await using client = createClient({ endpoints: member.endpoint });
     await fill(client);
+    if (hasQueues) await fillQueue(program, [member.endpoint]);
     const expected = await describeStore(client);
     const endpoint = `--endpoints=${member.endpoint}`;
     await litectl(program, [endpoint, "snapshot", "save", archive.path("snapshot.db")]);
@@ -88,6 +111,41 @@ describe.each(releasedCommits)("%s", { timeout: 300_000 }, (commit) => {
     cpSync(cluster.directory, archive.directory, { recursive: true });
     archive.pack(expected);
   });
+
+  // This release can be downgraded to member version 3.8, for which it inflates its values.
+  it.runIf(isWanted && release === "0c53fa8").each(downgradeStages)(
+    "stops a downgrade that is %s",
+    async (stage, size) => {
+      using archive = new Archive(release, `downgrade-${stage}`);
+      using folder = new BackupFolder();
+      const program = await buildReleasedVersion(commit);
+      await using cluster = await Cluster.create({ program, size, flags: [...flags, ...folder.flags] });
+      const first = cluster.member(1);
+      await Promise.all(cluster.members.map((member) => member.start(["--downgrade-check-time=0"])));
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+      await caughtUp(first);
+      await fill(client);
+      for (let n = 0; n < (stage === "inflating" ? 100 : 3); n++)
+        await client.put(`large/${n}`, compressible(n, 100_000));
+      await client.maintenance.downgrade.enable("3.6");
+      if (stage !== "enabled") {
+        await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
+        // The quota halts the inflation midway.
+        const quota = stage === "inflating" ? [`--quota-backend-bytes=${6 * 2 ** 20}`] : [];
+        await Promise.all(cluster.members.map((member) => member.start(["--downgrade-check-time=100ms", ...quota])));
+        const awaited = stage === "inflating" ? "the downgrade waits for space" : "finished inflating";
+        for (const member of cluster.members) await expect.poll(() => member.log, polling).toContain(awaited);
+      }
+      await client.put("last", compressible("last"));
+      const expected = await describeStore(client);
+      await litectl(program, [`--endpoints=${first.endpoint}`, "snapshot", "save", archive.path("snapshot.db")]);
+      await caughtUp(first);
+      await Promise.all(cluster.members.map((member) => member.end(stage === "inflating" ? "SIGKILL" : "SIGTERM")));
+      for (const { name, dataDir } of cluster.members) cpSync(dataDir, archive.path(name), { recursive: true });
+      cpSync(folder.path, archive.path("backup"), { recursive: true });
+      archive.pack(expected);
+    },
+  );
 
   // This release puts new keys in a table of their own once the store has 64 MiB.
   it.runIf(isWanted && release === "ebcdee7")("writes keys to its staging table", async () => {
