@@ -23,6 +23,9 @@ import type { Security } from "./member/tls-setup.js";
 
 /** At shutdown, calls in flight get this long plus two election timeouts to finish. That sum equals the request timeout. */
 const drainBaseMs = 5000;
+/** A member that has not started to serve after this long may lack a quorum. It then serves the pages that `doctor` needs. */
+const diagnosisDelayMs = 2000;
+const diagnosisPaths: readonly string[] = ["/metrics", "/position"];
 
 export interface ClientPortsOptions {
   readonly config: ServerConfig;
@@ -34,6 +37,7 @@ export interface ClientPortsOptions {
   readonly admission: Admission | undefined;
   readonly accessOf?: Security["accessOf"];
   readonly accounts: Accounts;
+  readonly position: () => Promise<object>;
   readonly reserve: FileReserve;
   readonly onFatal: (error: unknown) => void;
 }
@@ -49,7 +53,7 @@ export interface ClientPorts {
 }
 
 export async function openClientPorts(options: ClientPortsOptions): Promise<ClientPorts> {
-  const { config, reserve } = options;
+  const { config, reserve, member } = options;
   const isSplit = config.listenClientHttpUrls.length > 0;
   const overHttp2 = (request: Http2Request): void => serveOverHttp2(handler, request);
   const rpc = createRpc(options, isSplit ? undefined : overHttp2);
@@ -58,9 +62,26 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     ...httpOptions(options, "all"),
     gateway: gateway && ((request, response) => gateway.request(request, response)),
   });
-  const http = createHttpServer(handler, { upgrades: gateway });
   let isServing = false;
-  const health = createHealthSource(options.member, () => isServing);
+  const waiting = new Map<Socket, () => void>();
+  const whenServing = (socket: Socket, serve: () => void): void => {
+    if (isServing) return serve();
+    waiting.set(socket, serve);
+    socket.on("error", () => socket.destroy()).once("close", () => waiting.delete(socket));
+  };
+  const http = createHttpServer(
+    (request, response) => {
+      if (diagnosisPaths.includes(request.url ?? "")) handler(request, response);
+      else whenServing(request.socket, () => handler(request, response));
+    },
+    {
+      upgrades: gateway && {
+        acceptsUpgrade: (request) => gateway.acceptsUpgrade(request),
+        upgrade: (request, socket, head) => whenServing(socket, () => gateway.upgrade(request, socket, head)),
+      },
+    },
+  );
+  const health = createHealthSource(member, () => isServing);
   const metricsServer = createHttpServer(createHttpHandler({ ...httpOptions(options, "metrics"), health }));
   const metrics = (socket: Socket): void => metricsServer.accept(socket);
   // Use the certificate's common name as the user name only with --client-cert-auth.
@@ -70,8 +91,9 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     clientUrls: config.listenClientUrls,
     clientHttpUrls: config.listenClientHttpUrls,
     metricsUrls: config.listenMetricsUrls,
-    grpc: (socket, { certificateName }) => rpc.accept(socket, userName(certificateName)),
-    httpOverHttp2: (socket, { certificateName }) => rpc.acceptHttp(socket, userName(certificateName), overHttp2),
+    grpc: (socket, { certificateName }) => whenServing(socket, () => rpc.accept(socket, userName(certificateName))),
+    httpOverHttp2: (socket, { certificateName }) =>
+      whenServing(socket, () => rpc.acceptHttp(socket, userName(certificateName), overHttp2)),
     http: (socket) => http.accept(socket),
     metrics,
   });
@@ -84,6 +106,9 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
       admit: (socket) => reserve.client(socket),
     },
   );
+  // A joining member cannot check certificates yet, and has no data to report.
+  const hasState = member.replica.state.members().length > 0;
+  const cancelDiagnosis = hasState ? member.clock.after(diagnosisDelayMs, () => listeners.serve()) : undefined;
   const clientUrls = listeners.urls.slice(0, config.listenClientUrls.length);
   const metricsUrls = listeners.urls.slice(listeners.urls.length - config.listenMetricsUrls.length);
   const drainMs = drainBaseMs + 2 * config.electionTimeoutMs;
@@ -94,8 +119,12 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     serve: () => {
       isServing = true;
       listeners.serve();
+      for (const serve of waiting.values()) serve();
+      waiting.clear();
     },
     close: async () => {
+      cancelDiagnosis?.();
+      for (const socket of waiting.keys()) socket.destroy();
       http.close();
       metricsServer.close();
       await Promise.all([rpc.close(drainMs), listeners.close(drainMs)]);
@@ -150,7 +179,7 @@ function accessRules({ corsOrigins, hostWhitelist, advertiseClientUrls }: Server
 }
 
 function httpOptions(
-  { config, logger, member, metrics }: ClientPortsOptions,
+  { config, logger, member, metrics, position }: ClientPortsOptions,
   paths: HttpHandlerOptions["paths"],
 ): HttpHandlerOptions {
   return {
@@ -166,6 +195,7 @@ function httpOptions(
     paths,
     debug: config.debugEndpoints,
     raftStatus: () => member.replica.raftStatus(),
+    position,
   };
 }
 

@@ -43,6 +43,7 @@ import {
 } from "./member/member.js";
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
 import { storeOwnAddress } from "./member/own-address.js";
+import { positionSource } from "./member/position.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
@@ -319,6 +320,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
     admission,
     accessOf,
     accounts: options.clients,
+    position: positionSource(options, member, options.attached !== undefined),
   });
   return { ...ports, close: () => ports.close().finally(() => audit.flush()) };
 }

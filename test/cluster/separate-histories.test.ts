@@ -176,7 +176,10 @@ onLitecdCluster("Separate histories", ({ program, flags: baseFlags }) => {
       expect(first.log).toMatch(/refusing --force-new-cluster.*m2 \(http.*Remove the flag/);
       await put(await leaderAmong([second, third]), "still there");
       await third.stop();
-      await first.start(force);
+      first.launch(force);
+      expect(await first.gone()).toBe(2);
+      expect(first.log).toContain(`the member at ${second.peerUrl} has later writes`);
+      await first.start([...force, "--accept-loss"]);
       expect(first.log).toContain("is removing members that are still running");
       expect(await memberCount(first)).toBe(1);
       // The second member's log has diverged from the forced member's, so they must not exchange any Raft message.

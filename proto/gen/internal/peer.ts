@@ -90,6 +90,16 @@ export interface ClusterViewAnswer {
   /** The responding process, and the processes that it is connected to. Earlier releases omit both. */
   process?: PeerProcess | undefined;
   connected: PeerSighting[];
+  /** Since member version 3.10. */
+  logEnd?: LogEnd | undefined;
+}
+
+/** The last entry in a member's log, and the bounds of the revision after it. */
+export interface LogEnd {
+  term: bigint;
+  index: bigint;
+  revision: bigint;
+  revisionMax: bigint;
 }
 
 /** One run of a member. Copies of a data directory have the same member ID, but different instance IDs. */
@@ -857,6 +867,7 @@ function createBaseClusterViewAnswer(): ClusterViewAnswer {
     origin: undefined,
     process: undefined,
     connected: [],
+    logEnd: undefined,
   };
 }
 
@@ -895,6 +906,9 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
     }
     for (const v of message.connected) {
       PeerSighting.encode(v!, writer.uint32(66).fork()).join();
+    }
+    if (message.logEnd !== undefined) {
+      LogEnd.encode(message.logEnd, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -986,6 +1000,14 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
             message.connected.push(PeerSighting.decode(reader, reader.uint32()));
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.logEnd = LogEnd.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1013,6 +1035,114 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
       ? PeerProcess.fromPartial(object.process)
       : undefined;
     message.connected = object.connected?.map((e) => PeerSighting.fromPartial(e)) || [];
+    message.logEnd = (object.logEnd !== undefined && object.logEnd !== null)
+      ? LogEnd.fromPartial(object.logEnd)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseLogEnd(): LogEnd {
+  return { term: 0n, index: 0n, revision: 0n, revisionMax: 0n };
+}
+
+export const LogEnd: MessageFns<LogEnd> = {
+  encode(message: LogEnd, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.term !== 0n) {
+      if (BigInt.asUintN(64, message.term) !== message.term) {
+        throw new globalThis.Error("value provided for field message.term of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.term);
+    }
+    if (message.index !== 0n) {
+      if (BigInt.asUintN(64, message.index) !== message.index) {
+        throw new globalThis.Error("value provided for field message.index of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.index);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asIntN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type int64 too large");
+      }
+      writer.uint32(24).int64(message.revision);
+    }
+    if (message.revisionMax !== 0n) {
+      if (BigInt.asIntN(64, message.revisionMax) !== message.revisionMax) {
+        throw new globalThis.Error("value provided for field message.revisionMax of type int64 too large");
+      }
+      writer.uint32(32).int64(message.revisionMax);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LogEnd {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLogEnd();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.term = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.index = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.revision = reader.int64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.revisionMax = reader.int64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<LogEnd>, I>>(base?: I): LogEnd {
+    return LogEnd.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<LogEnd>, I>>(object: I): LogEnd {
+    const message = createBaseLogEnd();
+    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
+    message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.revisionMax = (object.revisionMax !== undefined && object.revisionMax !== null)
+      ? BigInt(object.revisionMax)
+      : 0n;
     return message;
   },
 };

@@ -2,8 +2,10 @@
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineText, errorText } from "../error-text.js";
+import { fetchCopy, type Ranking, rankCopies } from "../members/best-copy.js";
 import { silentMessage } from "../members/endpoint-probe.js";
 import { lookUpHost } from "../members/host-lookup.js";
+import { memberName } from "../members/member-name.js";
 import { surveyMembers } from "../members/member-reachability.js";
 import { OperationError } from "../operation-error.js";
 import { addressChecks } from "./address-checks.js";
@@ -59,6 +61,8 @@ export interface Diagnosis {
   readonly isOpen: boolean;
   /** The newest write that can be restored from the continuous backup, if there is one. */
   readonly backup?: SafeWrite | undefined;
+  /** Set if there is no quorum. */
+  readonly recovery?: Ranking;
 }
 
 interface SafeWrite {
@@ -76,7 +80,27 @@ interface SafeWrite {
 
 /** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
 export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
-  return diagnose(await gather(cluster));
+  const facts = await gather(cluster);
+  // A restarted member that waits for a quorum responds only to HTTP, so it has no `endpoint`.
+  const members = facts.members.flatMap((member) => {
+    const endpoint = member.endpoint ?? member.urls[0]?.url;
+    return endpoint === undefined ? [] : { endpoint, name: `${memberName(member)} (${endpoint})` };
+  });
+  return await withRecovery(cluster, diagnose(facts), members);
+}
+
+async function withRecovery(
+  cluster: ConnectedCluster,
+  diagnosis: Diagnosis,
+  members: readonly { readonly endpoint: string; readonly name: string }[],
+): Promise<Diagnosis> {
+  if (!diagnosis.findings.some(({ name }) => name === "no-quorum")) return diagnosis;
+  const copies = await Promise.all(members.map(({ endpoint, name }) => fetchCopy(cluster, endpoint, name)));
+  const unlisted = { name: "the other members", position: "add them to --endpoints" };
+  return {
+    ...diagnosis,
+    recovery: rankCopies([...copies, ...(diagnosis.memberCount > copies.length ? [unlisted] : [])]),
+  };
 }
 
 /** Returns the error to report for `failure`. A login times out if the members accept connections but wait for a quorum, or if DNS is slow. */
@@ -110,7 +134,9 @@ export async function examineWithoutLogin(
     if (explained !== failure) throw explained;
   }
   const skipped = checks.filter(({ name }) => !found.findings.some((finding) => finding.name === name));
-  return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
+  const unseen = skipped.map(({ name }) => ({ name, why: "not logged in" }));
+  const members = [...new Set(cluster.endpoints)].map((endpoint) => ({ endpoint, name: endpoint }));
+  return await withRecovery(cluster, { ...found, unseen, isOpen: true }, members);
 }
 
 const outages: ReadonlySet<string> = new Set([

@@ -30,7 +30,7 @@ export function getQuorum({ members }: Facts): Quorum {
 
 /** The last resort after a quorum is permanently lost. Continues a sentence that states that condition. */
 export const forceNewClusterAdvice =
-  "restart one surviving member with --force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.";
+  "recover from the best copy, with --force-new-cluster or from the backup. 'litectl doctor' ranks running members, and 'litectl utl status' stopped ones.";
 
 function noQuorum(facts: Facts): Outcome {
   const { state, voters, available, needed } = getQuorum(facts);

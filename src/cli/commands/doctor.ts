@@ -24,12 +24,14 @@ Queries each member's API and /metrics at its advertised URLs, and changes no da
 entries for one second. To compare data, each member in turn reads all its keys. If space is low, it reads all values to see what
 takes space. A check that fails is a finding. Checks that the user or the server cannot run are listed as skipped.
 With authentication enabled, a full check needs the root role. Without a quorum, login fails and
-only /metrics is read, so list every member in --endpoints.
+only /metrics is read, so list every member in --endpoints. Without a quorum, it also ranks the running members and their backup,
+and prints the steps that recover the cluster from the best copy.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
 and "members" is 0 if the number is unknown. If no check can run, "unseen" has the one name "all". With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms",
-"earlier_problems"}, and "warnings" in it if there are any.`;
+"earlier_problems"}, and "warnings" in it if there are any. Without a quorum, there is "recovery": {"copies": [{"name", "term", "index",
+"revision", "revision_max"} or {"name", "why"}], "best", "advice"}.`;
   static override category = "cluster";
   static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
@@ -94,7 +96,7 @@ export function diagnosisExitCode({ findings, isOpen }: Diagnosis): 0 | 1 | 2 {
 }
 
 export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
-  const { findings, unseen, memberCount, backup } = diagnosis;
+  const { findings, unseen, memberCount, backup, recovery } = diagnosis;
   const data: ReportData = {
     well: diagnosisExitCode(diagnosis) === 0,
     members: memberCount,
@@ -102,6 +104,7 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
       return { name, level, member, what, meaning, help };
     }),
     unseen: unseen.map(({ name, member, why }) => ({ name, member, why })),
+    recovery: recovery?.data,
     backup: backup && {
       safe_revision: backup.revision,
       ...(backup.isRevisionMin ? { revision_or_later: true } : {}),
@@ -151,7 +154,8 @@ function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
   const unseen = skippedCheckLines(diagnosis).map((line) => paint("dim", line));
   const backup = backupLines(diagnosis).map((line) => paint(undefined, line));
   const summary = diagnosisExitCode(diagnosis) === 0 ? paint("green", summarize(diagnosis)) : summarize(diagnosis);
-  return [...found, ...[...unseen, ...backup, summary].map((line) => `${line}\n`)].join("");
+  const recovery = (diagnosis.recovery?.lines ?? []).map((line) => paint(undefined, line));
+  return [...found, ...[...unseen, ...backup, ...recovery, summary].map((line) => `${line}\n`)].join("");
 }
 
 function backupLines({ backup }: Diagnosis): readonly string[] {

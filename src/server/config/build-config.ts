@@ -113,6 +113,7 @@ function clusterConfig(values: FlagValues, settings: Settings) {
     strictReconfigCheck: values["strict-reconfig-check"],
     learnersMax: values["max-learners"],
     forceNewCluster: values["force-new-cluster"],
+    acceptsLoss: values["accept-loss"],
   };
 }
 
@@ -285,6 +286,9 @@ function checkCombinations(values: FlagValues): void {
   if (isOn(values, "LeaseCheckpointPersist") && !isOn(values, "LeaseCheckpoint")) {
     throw new ConfigError("--feature-gates: LeaseCheckpointPersist requires LeaseCheckpoint");
   }
+  // Left in the settings, it would accept the loss of the next recovery too.
+  if (values["accept-loss"] && !values["force-new-cluster"])
+    throw new ConfigError("--accept-loss requires --force-new-cluster: remove both after a recovery");
   if (values["compact-hash-check-time"] <= 0) throw new ConfigError("--compact-hash-check-time must be greater than 0");
 }
 

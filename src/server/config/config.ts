@@ -220,6 +220,8 @@ export interface ServerConfig {
    * start. Default: false.
    */
   readonly forceNewCluster: boolean;
+  /** Whether forcing may give up writes that the backup or another member has. Default: false. */
+  readonly acceptsLoss: boolean;
 
   /** Maximum database size, in bytes. 0 means 2 GiB, or 25% of the disk with `autoMaintenance`. A negative value disables the quota. */
   readonly quotaBackendBytes: number;

@@ -278,6 +278,10 @@ const unsafe = {
     "Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. " +
       "Refused while the other members have a quorum.",
   ),
+  "accept-loss": toggle(
+    false,
+    "With --force-new-cluster: go on although the backup or a running member has later writes, or cannot be compared.",
+  ),
   "unsafe-no-fsync": toggle(false, "Disable fsync. A power failure can then lose acknowledged writes."),
 } as const;
 

@@ -115,19 +115,20 @@ function readMemberFile(path: string): MemberFile {
 const forceRequestAgeMsMax = 10 * 60_000;
 
 /**
- * Returns whether the operator has created the file `force-new-cluster`, and deletes it. The file replaces the flag where members share
+ * Returns the request in the file `force-new-cluster`, if there is one, and deletes the file. It replaces the flags where members share
  * their settings, as in a StatefulSet. It is deleted before the attempt: a refused member that is restarted must not try again until the
  * others briefly lose their quorum. For the same reason, a forgotten file is ignored.
  */
-export function takeForceRequest(dataDir: string, logger: Logger): boolean {
+export function takeForceRequest(dataDir: string, logger: Logger): { readonly acceptsLoss: boolean } | undefined {
   const path = join(dataDir, "force-new-cluster");
-  if (!existsSync(path)) return false;
+  if (!existsSync(path)) return undefined;
+  const acceptsLoss = readFileSync(path, "utf8").trim() === "accept-loss";
   const isRecent = Math.abs(Date.now() - statSync(path).mtimeMs) <= forceRequestAgeMsMax;
   rmSync(path);
   syncDirectory(dataDir);
   if (!isRecent)
     logger.warn("ignored and deleted a request to force a new cluster that is over 10 minutes old", { path });
-  return isRecent;
+  return isRecent ? { acceptsLoss } : undefined;
 }
 
 /** Deletes a member directory, and its Raft log if that is in a `--wal-dir`. */

@@ -109,14 +109,14 @@ async function startMember(
   const ports = new PortSecurity(certificates, logger, managed.allowsPasswords);
   if (!config.listenClientUrls.every(isSecureUrl))
     logger.warn("--insecure-plaintext is set: anyone who reaches the client port can read and write all keys");
-  const forcesNewCluster = takeForceRequest(config.dataDir, options.logger);
-  return startServerWith(options, "threads", {
+  const forceRequest = takeForceRequest(config.dataDir, options.logger);
+  return startServerWith({ ...options, config: { ...config, ...forceRequest } }, "threads", {
     security: ports.security,
     known: {
       plan,
       firstPeers: joining ?? [],
       seedUrls: managed.command === "join" ? managed.peerUrls : [],
-      forcesNewCluster,
+      forcesNewCluster: forceRequest !== undefined,
     },
     attach: (member) => {
       if (member.replica.status().memberId !== memberIdOf(publicKeyOf(key)))

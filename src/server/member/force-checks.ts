@@ -1,16 +1,22 @@
-/** The checks before a new cluster is forced. Forcing is refused while the other members have a quorum. */
+/**
+ * The checks before a new cluster is forced. Forcing is refused while the other members have a quorum. Unless the operator accepts the loss,
+ * it is also refused if a better copy of the data exists, or may exist.
+ */
 import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { unlessAborted } from "../../base/async/abort.js";
+import { compareLogEnds, describeLogEnd, type LogEnd } from "../../base/revisions/log-end.js";
 import { majority } from "../raft/membership.js";
 import type { Identity, InitialState } from "../raft-log/types.js";
 import { peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { StateReader } from "../state/types.js";
 import type { BootstrapOptions } from "./bootstrap.js";
+import { findBackupEnd } from "./position.js";
 
 /** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;
+const listingMsMax = 30_000;
 
-/** Thrown when `--force-new-cluster` is refused because the other members still have a quorum. Nothing was changed. */
+/** Thrown when `--force-new-cluster` is refused. Nothing was changed. */
 export class ForceRefused extends Error {
   override readonly name = "ForceRefused";
   readonly reason = "forceRefused";
@@ -36,16 +42,43 @@ export async function checkBeforeForcing(
   { initial, state }: OwnData,
   seedUrls: readonly string[],
 ): Promise<number> {
-  const { identity, entries } = initial;
+  const { config, logger, signal } = options;
+  const { identity, entries, firstIndex, previousTerm } = initial;
   const known = [...state.members(), ...peerAddressesIn(entries)];
-  await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...seedUrls]);
-  return 0;
+  const views = await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...seedUrls]);
+  const others = new Map([...views].map(([url, view]) => [`the member at ${url}`, logEndIn(view)]));
+  const backup = await unlessAborted(findBackupEnd(config, state, listingMsMax), signal);
+  signal.throwIfAborted();
+  if (backup !== undefined) others.set("the backup", backup);
+  const own = entries.at(-1) ?? { term: previousTerm, index: firstIndex - 1 };
+  const losses = [...others].flatMap(([name, end]) => {
+    if (typeof end === "string") return `${name} cannot be compared (${end})`;
+    // All entries of a backup are committed, so a shorter log lacks some, whatever its term.
+    const isLater = compareLogEnds(end, own) > 0 || (end === backup && end.index > own.index);
+    return isLater ? `${name} has later writes (${describeLogEnd(end)})` : [];
+  });
+  if (losses.length > 0 && !config.acceptsLoss)
+    throw new ForceRefused(
+      `refusing --force-new-cluster: this member's log ends at term ${own.term}, index ${own.index}, but ${losses.join(", and ")}. ` +
+        `Recover from the best copy, which 'litectl doctor' or 'litectl utl status' names. To give up any later writes, ` +
+        `add --accept-loss, or write "accept-loss" into the file force-new-cluster`,
+    );
+  if (losses.length > 0) logger.warn("forcing a new cluster although writes may be lost", { accepted: losses });
+  if (views.size > 0)
+    logger.warn("--force-new-cluster is removing members that are still running", { "peer-urls": [...views.keys()] });
+  return Math.max(0, ...[...others.values()].map((end) => (typeof end === "string" ? 0 : end.revisionMax)));
+}
+
+function logEndIn({ logEnd }: ClusterViewAnswer): LogEnd | string {
+  if (logEnd === undefined) return "its release does not report the end of its log";
+  const { term, index, revision, revisionMax } = logEnd;
+  return { term: Number(term), index: Number(index), revision: Number(revision), revisionMax: Number(revisionMax) };
 }
 
 /** Views of the cluster, keyed by the peer URL that returned them. */
 type Views = ReadonlyMap<string, ClusterViewAnswer>;
 
-async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
+async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<Views> {
   const first = await fetchViews(options, identity, urls);
   // Also query any new peer URLs in the responses. Members may have been added, or may have changed their URLs, while this member was down.
   const listed = [...first.values()].flatMap(({ members, connected }) =>
@@ -63,13 +96,7 @@ async function assertNoQuorum(options: BootstrapOptions, identity: Identity, url
         `Running: ${names.join(", ")}. Remove the flag if it is set, or stop those members first if you want to discard their data`,
     );
   }
-  if (views.size === 0) return;
-  options.logger.warn(
-    "--force-new-cluster is removing members that are still running; writes that this member has not received will be lost",
-    {
-      "peer-urls": [...views.keys()],
-    },
-  );
+  return views;
 }
 
 /** A member that has moved is recognized by its id. An earlier release does not report its id. */

@@ -9,7 +9,7 @@ import { type BaseRow, logSchema, parseBaseRow } from "../raft-log/schema.js";
 import { followLink, stateFilePattern } from "../sqlite/data-directory-files.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { lockShared } from "../sqlite/driver.js";
-import { readOffline } from "../sqlite/read-offline.js";
+import { copyInto, readOffline } from "../sqlite/read-offline.js";
 import { containsMember } from "./snapshot-files.js";
 
 /** Prevents a member from opening the directory until the lock is disposed or the process exits. Needs no write permission. */
@@ -54,6 +54,11 @@ export class ReadLock implements Disposable {
         database.close();
       }
     });
+  }
+
+  /** Copies raft.db into another directory. */
+  copyLog(to: string): void {
+    copyInto(to, join(this.#dir, logFile), this.#descriptor);
   }
 
   [Symbol.dispose](): void {

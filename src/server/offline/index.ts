@@ -15,7 +15,7 @@ export { type Verification, verifyBackup } from "./backup/verify.js";
 export { defragDirectory } from "./defragment.js";
 export { migrateDirectory } from "./downgrade.js";
 export { convertToEtcd } from "./etcd-snapshot-writer.js";
-export { mayLackWrites } from "./killed-member.js";
+export { directoryPosition, mayLackWrites } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";
 export { type NewMember, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";

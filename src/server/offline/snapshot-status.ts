@@ -18,6 +18,7 @@ import {
   withBackend,
   withBackendReader,
 } from "./etcd-backend.js";
+import { mayLackWrites, withWholeLog } from "./killed-member.js";
 import {
   assertLitecdFile,
   copyDatabase,
@@ -92,11 +93,13 @@ async function etcdSnapshotStatus(backend: EtcdBackend): Promise<SnapshotStatus>
 
 /**
  * Computes HashKV as the server does. `path` is a snapshot, a state file, an etcd database, or the data directory of a stopped member.
- * Revision 0 means the latest revision. Rejects like {@link snapshotStatus}, or with WireError FutureRev or Compacted.
+ * Revision 0 means the latest revision, which for a directory includes its whole log. Rejects like {@link snapshotStatus}, or with WireError
+ * FutureRev or Compacted.
  */
 export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
   const isDirectory = statSync(path).isDirectory();
   if (isDirectory && !existsSync(etcdDatabasePath(path))) {
+    if (mayLackWrites(path)) return withWholeLog(path, (reader) => reader.hashKv(revision));
     using lock = new ReadLock(memberDirectory(path));
     return hashStateFile(lock.stateFile(), revision);
   }

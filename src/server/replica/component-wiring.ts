@@ -31,6 +31,7 @@ import { RemovalNotice } from "./membership/removal-notice.js";
 import type { ReplicaOptions } from "./options.js";
 import { PeerRequestHandler } from "./peer-requests.js";
 import { Proposals } from "./proposals.js";
+import { getLogEnd } from "./raft-status.js";
 import type { RetainedLog } from "./retained-log.js";
 import { RunnerCallbacks } from "./runner-callbacks.js";
 import { latestChange, SnapshotReceiver } from "./snapshots/snapshot-receiver.js";
@@ -253,6 +254,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     hashKv,
     backup,
     lostEntries,
+    logEnd: () => getLogEnd(core, reader.revision()),
     spaceReport: () => space.report(),
     requestTimeoutMs,
     clock,

@@ -3,6 +3,7 @@ import type { Answer, MemberRecord, Question, SpaceAnswer } from "../../../proto
 import { Code, status, WireError } from "../../../proto/status.js";
 import { deadline } from "../../base/async/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
+import type { LogEnd } from "../../base/revisions/log-end.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -24,6 +25,7 @@ interface PeerRequestHandlerOptions {
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly backup: Pick<BackupAccess, "state">;
   readonly lostEntries: Pick<LostEntries, "receive">;
+  readonly logEnd: () => LogEnd;
   readonly spaceReport: () => SpaceAnswer;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -112,6 +114,7 @@ export class PeerRequestHandler {
 
   private clusterView(): Extract<ResponseKind, { $case: "clusterView" }>["value"] {
     const { state, clusterId } = this.options;
+    const { term, index, revision, revisionMax } = this.options.logEnd();
     return {
       clusterId,
       members: state.members().map(toMemberRecord),
@@ -120,6 +123,12 @@ export class PeerRequestHandler {
       removed: [...state.removedMembers()],
       // The transport adds its connections.
       connected: [],
+      logEnd: {
+        term: BigInt(term),
+        index: BigInt(index),
+        revision: BigInt(revision),
+        revisionMax: BigInt(revisionMax),
+      },
     };
   }
 

@@ -1,6 +1,8 @@
-/** Formats the state of the Raft core like etcd's `raft.status`. */
+/** Reports the state of the Raft core: like etcd's `raft.status`, and as the end of the log. */
+import type { LogEnd } from "../../base/revisions/log-end.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId } from "../raft/types.js";
+import { decodeCommand } from "../state/command-codec.js";
 
 /** The Raft status in etcd's format, with ids in hex. */
 export type RaftStatus = Readonly<Record<string, string | number | Readonly<Record<string, ProgressStatus>>>>;
@@ -30,6 +32,21 @@ export function getRaftStatus(core: RaftCore, memberId: MemberId): RaftStatus {
     progress: Object.fromEntries(progress),
     leadtransferee: hex(core.transferTarget),
   };
+}
+
+const revisionCommands: ReadonlySet<string> = new Set(["put", "deleteRange", "txn", "leaseRevoke"]);
+
+/** `revision` is that of the state. An entry creates at most one revision. */
+export function getLogEnd(core: RaftCore, revision: number): LogEnd {
+  const { lastIndex: index } = core;
+  const from = Math.max(core.appliedIndex + 1, core.firstIndex);
+  let writes = index + 1 - from;
+  // With a leader, the entries are about to be applied, and are not worth decoding.
+  if (writes > 0 && core.leader === undefined) {
+    const commands = core.entries({ from, to: index }).filter(({ kind }) => kind === "command");
+    writes = commands.filter(({ data }) => revisionCommands.has(decodeCommand(data).body.$case)).length;
+  }
+  return { term: core.termAt(index) ?? 0, index, revision, revisionMax: revision + writes };
 }
 
 /** Returns this member's own progress, or undefined if it is not the leader. Only the leader tracks progress. */

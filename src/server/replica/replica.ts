@@ -6,6 +6,7 @@
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
+import type { LogEnd } from "../../base/revisions/log-end.js";
 import { storageVersionFor } from "../../base/versions.js";
 import type { Defragmentation, ExpectedFile } from "../maintenance/defragmentation.js";
 import type { Maintenance } from "../maintenance/maintenance.js";
@@ -22,7 +23,7 @@ import type { ReadStage } from "./linearizable-reads.js";
 import type { MembershipChanges } from "./membership/membership-changes.js";
 import type { ReplicaCounts, ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
-import { getRaftStatus, type RaftStatus } from "./raft-status.js";
+import { getLogEnd, getRaftStatus, type RaftStatus } from "./raft-status.js";
 import { RetainedLog } from "./retained-log.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
@@ -177,6 +178,10 @@ export class LocalReplica implements Replica {
     const { state, backup } = this;
     const isReady = state.downgradeTarget() === undefined || !backup.awaitsSnapshot();
     return storageVersionFor(isReady ? state.clusterVersion() : undefined);
+  }
+
+  logEnd(): LogEnd {
+    return getLogEnd(this.options.core, this.state.revision());
   }
 
   raftStatus(): RaftStatus {

@@ -50,15 +50,21 @@ export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T 
   }
   const dir = createScratchDirectory();
   try {
-    const copy = join(dir, basename(path));
-    copyContent(descriptor, copy);
-    copyWal(path, copy);
-    copyCompanion(path, copy, "-journal");
+    const copy = copyInto(dir, path, descriptor);
     upgradeFile(copy, file.schema);
     return read(copy);
   } finally {
     rmSync(dir, { recursive: true });
   }
+}
+
+/** Copies a database and its companion files into a directory, and returns the path of the copy. */
+export function copyInto(dir: string, path: string, descriptor: number): string {
+  const copy = join(dir, basename(path));
+  copyContent(descriptor, copy);
+  copyWal(path, copy);
+  copyCompanion(path, copy, "-journal");
+  return copy;
 }
 
 /**

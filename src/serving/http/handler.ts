@@ -1,4 +1,4 @@
-/** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /debug/). */
+/** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /position, /debug/). */
 
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { litecdCommit, litecdVersion } from "../../base/versions.js";
@@ -43,6 +43,8 @@ export interface HttpHandlerOptions {
   readonly debug?: boolean;
   /** Returns the Raft status for /debug/vars. */
   readonly raftStatus?: () => object;
+  /** Returns the content of /position. */
+  readonly position?: () => Promise<object>;
 }
 
 /** The parsed request that is passed to an endpoint. */
@@ -104,7 +106,9 @@ function route(endpoints: Routing["endpoints"], request: EndpointRequest): Promi
 
 /** Returns the metrics and health endpoints. */
 function monitoringEndpoints(options: HttpHandlerOptions): [string, Endpoint][] {
+  const { position } = options;
   return [
+    ["/position", onlyGet(async () => (position === undefined ? notFound : jsonReply(200, await position())))],
     ["/metrics", () => metricsReply(options.metrics)],
     ["/health", onlyGet((request) => healthReply(request, options))],
     ...checkEndpoints("livez", options),

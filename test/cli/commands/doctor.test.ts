@@ -83,6 +83,12 @@ describe.each(serverTargets)("on $name", ({ program }) => {
       ["member-silent", "m2"],
       ["member-silent", "m3"],
     ]);
+    // etcd does not report the end of its log, so no copy of it can be called the best.
+    const name = expect.stringMatching(/^m1 /);
+    const isRanked = "recovery" in two && "best" in (two.recovery as object);
+    const first = isRanked ? { name, revision: 1 } : { name, why: expect.stringContaining("only committed index") };
+    expect(two).toMatchObject({ recovery: { copies: [first, {}, {}] } });
+    expect(isRanked).toBe(program.name === litecd.name);
     await cluster.member(1).stop();
     const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", cluster.endpoints.join(",")]);
     expect([exitCode, stdout]).toEqual([2, ""]);

@@ -66,8 +66,7 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member is stopped by %
 
   it.runIf(mayMount)("a read-only directory gives the same hash", async () => {
     const stdout = await run("utl", "hashkv", member.dataDir);
-    const stderr = signal === "SIGKILL" ? expect.stringMatching(/^[^\n]*may lack the last writes[^\n]*\n$/) : "";
-    expect(onReadOnlyMount("utl", "hashkv", member.dataDir)).toEqual({ stdout, stderr });
+    expect(onReadOnlyMount("utl", "hashkv", member.dataDir)).toEqual({ stdout, stderr: "" });
   });
 
   it("its state file is restored with all writes", async () => {

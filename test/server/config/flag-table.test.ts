@@ -284,6 +284,7 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
   "backup-log-bytes": backupRow("--backup-log-bytes=70000", { logBytesMax: 70_000 }),
 
   "force-new-cluster": ["--force-new-cluster", { forceNewCluster: true }],
+  "accept-loss": ["--accept-loss --force-new-cluster", { acceptsLoss: true, forceNewCluster: true }],
   "unsafe-no-fsync": ["--unsafe-no-fsync", { unsafeNoFsync: true }],
 };
 

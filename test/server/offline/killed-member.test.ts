@@ -44,20 +44,22 @@ it.each([
 });
 
 it.each(["SIGKILL", "SIGTERM"] as const)(
-  "after %s, the tools warn, or refuse to copy, only if the state may lack the last writes",
+  "after %s, the tools refuse a state file only if the state may lack the last writes",
   async (signal) => {
     await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
     await member.start();
     await litectl(["--endpoints", member.endpoint, "lease", "grant", "60"]);
     await member.end(signal);
     const file = join(member.dataDir, "member", "state-1.db");
+    expect(await litectl(["utl", "hashkv", member.dataDir])).toMatchObject({ exitCode: 0, stderr: "" });
     for (const args of [
-      ["hashkv", member.dataDir],
       ["hashkv", file],
       ["snapshot", "status", file],
     ]) {
       const { exitCode, stderr } = await litectl(["utl", ...args]);
-      expect([args, exitCode, stderr.includes("may lack the last writes")]).toEqual([args, 0, signal === "SIGKILL"]);
+      const isKilled = signal === "SIGKILL";
+      expect([args, exitCode, stderr.includes("may lack the last writes")]).toEqual([args, Number(isKilled), isKilled]);
+      expect(await litectl(["utl", ...args, "--accept-loss"])).toMatchObject({ exitCode: 0 });
     }
     for (const command of ["get", "export"]) {
       const args = [command, `--from-snapshot=${file}`, ...(command === "get" ? ["key"] : [])];
@@ -83,7 +85,7 @@ it.each(["SIGKILL", "SIGTERM"] as const)(
 it.each([
   ["migrate", ["--target-version", "3.7"]],
   ["defrag", []],
-])("the tools still warn after utl %s, until the member has applied its log", async (command, flags) => {
+])("hashkv includes the log after utl %s, until the member has applied it", async (command, flags) => {
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
   await member.start();
   await member.end("SIGTERM");
@@ -96,14 +98,14 @@ it.each([
   writeFileSync(file, beforePut);
   expect((await litectl(["utl", command, "--data-dir", member.dataDir, ...flags])).exitCode).toBe(0);
   const inspect = async () => {
-    const { stdout, stderr } = await litectl(["utl", "hashkv", member.dataDir]);
-    return { revision: Number(stdout.split(", ")[1]), warns: stderr.includes("may lack the last writes") };
+    const { stdout } = await litectl(["utl", "hashkv", member.dataDir]);
+    return Number(stdout.split(", ")[1]);
   };
-  expect(await inspect()).toEqual({ revision: 1, warns: true });
+  expect(await inspect()).toBe(2);
   await member.start();
   await litectl(["--endpoints", member.endpoint, "get", "a"]);
   await member.end("SIGTERM");
-  expect(await inspect()).toEqual({ revision: 2, warns: false });
+  expect(await inspect()).toBe(2);
 });
 
 it("utl migrate refuses a running member, even for the current version", async () => {
