@@ -216,7 +216,7 @@ function checkCopyFlags(given: ReadonlyMap<string, FlagValue>): void {
     if (given.has(name) && source !== "from-backup") throw badArguments(`--${name} requires --from-backup`);
   if (given.has("accept-loss") && source !== "from-snapshot")
     throw badArguments("--accept-loss requires --from-snapshot");
-  for (const name of ["temp-dir", "no-keep"])
+  for (const name of ["temp-dir", "keep-copy", "no-keep"])
     if (given.has(name) && source === undefined)
       throw badArguments(`--${name} requires --from-backup or --from-snapshot`);
 }

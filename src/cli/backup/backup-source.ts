@@ -3,6 +3,7 @@
  * errors. This module loads the store's client, so commands import it dynamically. The flags are in command-line/backup-flags.ts.
  */
 import { setMaxListeners } from "node:events";
+import { tmpdir } from "node:os";
 import { readIdentities } from "../../backup/age-keys.js";
 import { BackupRefused, DamagedObject, describeTime, type RestorePoint } from "../../backup/format/errors.js";
 import { isAgentTimeline } from "../../backup/format/names.js";
@@ -90,6 +91,7 @@ export async function withBackupProgress<T>(
   const controls: Controls = { signal, onProgress: (current) => progress.set(current) };
   for (const name of terminationSignals) signalSource().on(name, abort);
   try {
+    await withOfflineTools((tools) => tools.pruneCopies(tmpdir()), "delete");
     const run = (): Promise<T> => withOfflineTools((tools) => work(tools, controls), operation);
     return await ProgressLine.during(() => progress.text(), run, "ends-itself");
   } finally {

@@ -36,7 +36,7 @@ export interface CopySource extends CopyFlags {
 /** Opens the snapshot or the backup. The caller must close the session. Throws Failure. */
 export async function openCopy(config: SessionConfig, source: CopySource): Promise<Session> {
   const { "from-snapshot": snapshot, "from-backup": url } = source;
-  const options = { tempDir: source["temp-dir"] || tmpdir(), keeps: !source["no-keep"] };
+  const options = { tempDir: source["temp-dir"] || tmpdir(), keeps: source["keep-copy"] && !source["no-keep"] };
   if (url === "") await checkComplete(snapshot, { ...source, "skip-hash-check": true });
   const state = url === "" ? await openSnapshot(snapshot, options) : await openBackup(source, options);
   const closing = new AbortController();
@@ -58,8 +58,8 @@ export async function openCopy(config: SessionConfig, source: CopySource): Promi
 }
 
 async function reportKept({ keptIn }: OpenState): Promise<void> {
-  const kept = "An unencrypted copy that only you can read is kept for the next command";
-  if (keptIn !== undefined) await writeError(`${kept}: pass --no-keep, or remove it with: rm -r ${shellQuote(keptIn)}`);
+  const kept = "An unencrypted copy that only you can read is kept for the next command with --keep-copy";
+  if (keptIn !== undefined) await writeError(`${kept}; remove it with: rm -r ${shellQuote(keptIn)}`);
 }
 
 async function openSnapshot(path: string, options: CopyOptions): Promise<OpenState> {

@@ -33,7 +33,8 @@ export const copyFlags = {
   "from-backup": Flags.string({ summary: "read from the backup at s3://BUCKET/PREFIX or file:///PATH", default: "" }),
   "from-snapshot": Flags.string({ summary: "read from this snapshot file of litecd or etcd", default: "" }),
   ...backupSourceFlags,
-  "no-keep": Flags.boolean({ summary: "do not keep the restored copy of the backup or snapshot for the next command" }),
+  "keep-copy": Flags.boolean({ summary: "keep an unencrypted copy in --temp-dir for the next command with this flag" }),
+  "no-keep": Flags.boolean({ summary: "keep no copy; the default" }),
   "temp-dir": tempDirFlag,
 };
 export type CopyFlags = FlagValues<typeof copyFlags>;
@@ -41,7 +42,7 @@ export type CopyFlags = FlagValues<typeof copyFlags>;
 /** The paragraph about these flags in command descriptions. */
 export const copyText =
   "--from-snapshot and --from-backup read a snapshot file or a backup instead of the cluster. With --from-backup, --at and\n" +
-  "--rev name its point, by default the latest. A restored copy is kept in --temp-dir, unless you pass --no-keep.";
+  "--rev name its point, by default the latest. To speed up a series of commands, pass --keep-copy to each.";
 
 /** For a command that has `--at` and `--rev` only for `--from-backup`. Throws Failure (exit code 128). */
 export function checkPointFlags(given: ReadonlyMap<string, unknown>): void {

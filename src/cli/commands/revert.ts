@@ -27,7 +27,7 @@ export default class Revert extends BaseCommand<typeof Revert> {
     "--namespace restores the missing objects of a Kubernetes namespace, and changes no existing one. It first prints a plan\n" +
     "by kind, and what Kubernetes will not bring back. Its optional argument is the API server's --etcd-prefix.\n\n" +
     "With --from-backup or --from-snapshot, the old keys are read from there. --to and --at then name a point of that source,\n" +
-    "and --until still names a revision of the cluster. A restored copy is kept in --temp-dir, unless you pass --no-keep.\n\n" +
+    "and --until still names a revision of the cluster.\n\n" +
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
     'be kept, conflict, released, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).\n' +
     "--namespace first prints {kind, restore, exists, expires} for each kind, and {note}.";

@@ -27,4 +27,4 @@ export {
   snapshotStatus,
   verifySnapshot,
 } from "./snapshot-status.js";
-export { type CopyOptions, type OpenState, openRestoredState, openSnapshotState } from "./state-copies.js";
+export { type CopyOptions, type OpenState, openRestoredState, openSnapshotState, pruneCopies } from "./state-copies.js";

@@ -1,6 +1,6 @@
 /**
- * Opens the state of a snapshot file or of a backup for reading. If it has to be restored first, the copy can be kept for later commands, in
- * a folder that only the user can read. A kept copy is never modified, so several processes may read it.
+ * Opens the state of a snapshot file or of a backup for reading. If it has to be restored first, the copy is kept for later commands on
+ * request, in a folder that only the user can read. A kept copy is never modified, so several processes may read it.
  */
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -29,12 +29,14 @@ export interface OpenState extends Disposable {
 
 export interface CopyOptions {
   readonly tempDir: string;
-  /** Without this, nothing is left on disk once the state is open, even if the process is killed. */
+  /** Without this, no kept copy is used, and nothing is left on disk once the state is open. */
   readonly keeps?: boolean;
 }
 
 /** A copy that has not been opened for this long is deleted when another is opened. */
 const unusedMsMax = 3_600_000;
+/** Earlier releases kept copies that nobody had asked for, under other names. */
+const keptPrefix = "requested-";
 const aboutFile = "about.json";
 
 /** Reads a current litecd snapshot in place, where each row has a checksum. Converts or upgrades any other file into a copy. */
@@ -63,6 +65,8 @@ export async function openSnapshotState(
 }
 
 interface BackupCopy extends Pick<BackupRequest, "target"> {
+  /** A digest of the identities that decrypted the backup. The copy is used only with the same ones. */
+  readonly keys: string;
   readonly point: ReachedPoint;
   readonly state: ReachedState | undefined;
 }
@@ -73,20 +77,21 @@ export async function openRestoredState(
   { url = "", ...options }: CopyOptions & { readonly url?: string },
 ): Promise<OpenState & { readonly point: ReachedPoint }> {
   const { timeline, target, signal } = request;
+  const keys = digest(request.identities.join());
   const build = async (dir: string, resumed?: BackupRequest["resumed"]): Promise<BackupCopy> => {
     let state: ReachedState | undefined;
     const point = await rebuildState(dir, { ...request, resumed, onReached: (reached) => (state = reached) });
     await throwIfInterrupted(signal);
-    return { target, point, state: point.warnings.length === 0 ? state : undefined };
+    return { target, keys, point, state: point.warnings.length === 0 ? state : undefined };
   };
   const precedes = ({ revision, timeMs }: ReachedPoint): boolean =>
     target.kind === "latest" || (target.kind === "time" ? timeMs <= target.toMs : revision <= target.revision);
   // The revisions of an agent's timeline can repeat, so only a listing shows whether its copy is still the right one.
   const isFixed = target.kind !== "latest" && !isAgentTimeline(timeline);
   const opened = await openCopy<BackupCopy>(`${url} ${timeline}`, options, {
-    isCurrent: (kept) => isFixed && kept.state !== undefined && isDeepStrictEqual(kept.target, target),
+    isCurrent: (kept) => isFixed && kept.keys === keys && kept.state !== undefined && isDeepStrictEqual(kept.target, target),
     build: async (dir, kept) => {
-      const state = kept && precedes(kept.about.point) ? kept.about.state : undefined;
+      const state = kept?.about.keys === keys && precedes(kept.about.point) ? kept.about.state : undefined;
       try {
         return await build(dir, kept && state && { path: kept.path, state });
       } catch (error) {
@@ -112,10 +117,10 @@ async function openCopy<About>(
   { tempDir, keeps = false }: CopyOptions,
   recipe: Recipe<About>,
 ): Promise<OpenState & { readonly about: About }> {
-  const shelf = join(tempDir, `litectl-copies-${process.getuid?.() ?? "user"}`);
-  const name = createHash("sha256").update(`${memberVersion} ${source}`).digest("hex").slice(0, 32);
-  const copies = listCopies(shelf).filter((dir) => basename(dir).startsWith(name));
-  const [kept] = copies.map((dir) => {
+  const shelf = shelfIn(tempDir);
+  const name = keptPrefix + digest(`${memberVersion} ${source}`);
+  const copies = pruneCopies(tempDir, keeps).filter((dir) => basename(dir).startsWith(name));
+  const [kept] = (keeps ? copies : []).map((dir) => {
     const about = JSON.parse(fs.readFileSync(join(dir, aboutFile), "utf8")) as About;
     return { dir, path: join(dir, firstStateFile), about };
   });
@@ -139,7 +144,7 @@ async function openCopy<About>(
       fs.writeFileSync(join(dir, aboutFile), JSON.stringify(about), { mode: 0o600 });
       for (const file of [firstStateFile, aboutFile]) syncFile(join(dir, file));
       fs.mkdirSync(shelf, { recursive: true, mode: 0o700 });
-      listCopies(shelf);
+      pruneCopies(tempDir, keeps);
       fs.renameSync(dir, final);
     }
     const opened = finish(final, about);
@@ -148,16 +153,28 @@ async function openCopy<About>(
   });
 }
 
-/** Deletes the copies that are no longer used, and returns the others. Throws OfflineRefused unless the folder is private. */
-function listCopies(shelf: string): readonly string[] {
+function digest(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 32);
+}
+
+function shelfIn(tempDir: string): string {
+  return join(tempDir, `litectl-copies-${process.getuid?.() ?? "user"}`);
+}
+
+/** Deletes the copies that are no longer used, and returns the others. With `keeps`, throws OfflineRefused unless the folder is private. */
+export function pruneCopies(tempDir: string, keeps = false): readonly string[] {
+  const shelf = shelfIn(tempDir);
   const stats = fs.lstatSync(shelf, { throwIfNoEntry: false });
   if (stats === undefined) return [];
   const isShared = process.getuid !== undefined && (stats.uid !== process.getuid() || (stats.mode & 0o077) !== 0);
   const problem = `${shelf} is not a private folder of this user: delete it, or choose another --temp-dir`;
-  if (!stats.isDirectory() || isShared) throw new OfflineRefused("path", problem);
+  if (!stats.isDirectory() || isShared) {
+    if (keeps) throw new OfflineRefused("path", problem);
+    return [];
+  }
   const dirs = fs.readdirSync(shelf).map((name) => join(shelf, name));
   const oldestMs = Date.now() - unusedMsMax;
-  const unused = dirs.filter((dir) => (fs.statSync(dir, { throwIfNoEntry: false })?.mtimeMs ?? 0) < oldestMs);
+  const unused = dirs.filter((dir) => !basename(dir).startsWith(keptPrefix) || (fs.statSync(dir, { throwIfNoEntry: false })?.mtimeMs ?? 0) < oldestMs);
   unused.forEach(removeCopy);
   return dirs.filter((dir) => !unused.includes(dir));
 }

@@ -13,6 +13,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { BackupWriter, startMs } from "../../support/backup/backup-writer.js";
@@ -116,12 +117,13 @@ it("reads the snapshot of a cluster with authentication, without a login", async
   expect(stdout).toContain('"user":"root"');
 });
 
-const get = (...argv: string[]) =>
+const getOnce = (...argv: string[]) =>
   offline("get", "k", "--print-value-only", `--from-backup=${pathToFileURL(path("backup")).href}`, ...argv);
+const get = (...argv: string[]) => getOnce("--keep-copy", ...argv);
 const at = (ms: number): string => `--at=${new Date(startMs + ms).toISOString()}`;
 
-async function backUp(): Promise<BackupWriter> {
-  const writer = await BackupWriter.open({ path: path("backup") });
+async function backUp(recipients: readonly string[] = []): Promise<BackupWriter> {
+  const writer = await BackupWriter.open({ path: path("backup"), recipients });
   await writer.snapshot("base");
   for (const [index, value] of ["one", "two", "three"].entries()) writer.mark(10_000 * (index + 1)).put("k", value);
   await writer.ship();
@@ -172,20 +174,30 @@ describe("--from-backup", () => {
     expect(await get("--rev=2")).toMatchObject({ exitCode: 1, stderr: containing("damaged") });
   });
 
-  it("removes its copy with --no-keep, and other copies after an hour", async () => {
+  it("keeps and uses no copy without --keep-copy, and removes old or unrequested copies", async () => {
     using _ = await backUp();
-    expect((await get("--no-keep")).stderr).not.toContain("kept");
+    expect((await getOnce()).stderr).not.toContain("kept");
     expect(readdirSync(path("temp"))).toEqual([]);
-    await get();
+    await get("--rev=4");
     for (const [name, ageSeconds] of [
-      ["old", 3700],
-      ["recent", 3500],
+      ["requested-old", 3700],
+      ["requested-recent", 3500],
+      ["0123abcd-litecd-copy-1-abcdef", 0],
     ] as const) {
       mkdirSync(join(shelf(), name));
       utimesSync(join(shelf(), name), 0, Date.now() / 1000 - ageSeconds);
     }
-    expect((await get("--no-keep")).stdout).toBe("three\n");
-    expect(readdirSync(shelf())).toEqual(["recent"]);
+    for (const name of readdirSync(shelf())) writeFileSync(join(shelf(), name, "state-1.db"), "");
+    expect((await getOnce("--rev=4")).stdout).toBe("three\n");
+    expect(readdirSync(shelf())).toEqual(["requested-recent"]);
+  });
+
+  it("serves a kept copy only with the identity that decrypted it", async () => {
+    const identity = await generateIdentity();
+    writeFileSync(path("key.txt"), identity);
+    using _ = await backUp([await identityToRecipient(identity)]);
+    expect(await get("--rev=2", `--identity=${path("key.txt")}`)).toMatchObject({ stdout: "one\n" });
+    for (const flag of ["--rev=2", "--rev=3"]) expect(await get(flag)).toMatchObject({ exitCode: 1, stdout: "" });
   });
 
   it("refuses a folder that other users can read", async () => {
@@ -193,6 +205,7 @@ describe("--from-backup", () => {
     mkdirSync(shelf());
     chmodSync(shelf(), 0o755);
     expect(await get()).toMatchObject({ exitCode: 1, stderr: containing("is not a private folder") });
+    expect(await getOnce()).toMatchObject({ exitCode: 0 });
     expect([readdirSync(path("temp")).length, readdirSync(shelf())]).toEqual([1, []]);
   });
 });

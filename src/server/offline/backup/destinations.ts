@@ -1,4 +1,5 @@
 /** Restores a backup into a data directory or a snapshot file. A failure or an abort leaves nothing behind. */
+import { type ChildProcess, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { lstatSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -78,16 +79,29 @@ type FolderWork<T> = (dir: string, keep: () => void) => Promise<T>;
 
 export async function inTemporaryFolder<T>(parent: string, work: FolderWork<T>): Promise<T> {
   let dir: string | undefined;
+  let cleaner: ChildProcess | undefined;
   let isKept = false;
   try {
     dir = createScratchDirectory(parent);
+    cleaner = deleteIfKilled(dir);
     return await work(dir, () => (isKept = true));
   } catch (error) {
     if (dir !== undefined || !isSystemError(error)) throw explain(error, parent);
     throw new OfflineRefused("path", `cannot write to ${parent}: ${systemErrorMessage(error)}`, { cause: error });
   } finally {
     if (dir !== undefined && !isKept) rmSync(dir, { recursive: true, force: true });
+    if (cleaner?.pid !== undefined) cleaner.kill("SIGKILL");
   }
+}
+
+/**
+ * The folder holds decrypted data, and a killed process cannot delete it. A shell does so when its stdin closes. Without a shell, the next
+ * command deletes the folder.
+ */
+function deleteIfKilled(dir: string): ChildProcess {
+  const script = 'read -r _; rm -rf -- "$0"';
+  const shell = spawn("/bin/sh", ["-c", script, dir], { env: { PATH: process.env["PATH"] }, detached: true, stdio: ["pipe", "ignore", "ignore"] });
+  return shell.on("error", () => undefined);
 }
 
 function assertAbsent(path: string): void {
