@@ -5,6 +5,7 @@ import { mapConcurrently } from "../../base/async/map-concurrently.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
+import { checkOrdered } from "../session/revision-at-time.js";
 import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
 import {
   type BackupSource,
@@ -27,6 +28,7 @@ export async function restoreBackup(
       // The tools call this function when the point is known, and remove their files if it throws.
       const bump = (point: ReachedPoint): bigint => {
         if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
+        if (!allowsUncertain) checkOrdered(point, "--rev");
         return bumpRevision ?? tools.bumpFor(point.revision, known);
       };
       return typeof destination === "string"

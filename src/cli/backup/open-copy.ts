@@ -15,16 +15,17 @@ import { utf8Path } from "../../base/files/file-names.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { type Transport, TransportError } from "../../client/index.js";
 import { type FrozenCall, serveFrozen } from "../../server/frozen-member.js";
-import { type CopyOptions, type OpenState, WireError } from "../../server/offline/index.js";
+import { type CopyOptions, type OpenState, type ReachedPoint, WireError } from "../../server/offline/index.js";
 import type { CopyFlags } from "../command-line/backup-flags.js";
 import { badArguments } from "../failure.js";
+import { checkKeysOrdered, type RevisionFlags } from "../session/revision-at-time.js";
 import { Session, type SessionConfig } from "../session/session.js";
 import { checkComplete, warnIfIncomplete } from "../snapshot/offline-tools.js";
 import { writeError } from "../terminal/streams.js";
 import { checkCertain, parseTarget, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
 import { printable } from "./backup-timelines.js";
 
-export interface CopySource extends CopyFlags {
+export interface CopySource extends CopyFlags, Pick<RevisionFlags, "changes"> {
   /** The point of a backup. A snapshot is opened with all its history. */
   readonly at: string;
   readonly rev: bigint;
@@ -38,7 +39,8 @@ export async function openCopy(config: SessionConfig, source: CopySource): Promi
   const { "from-snapshot": snapshot, "from-backup": url } = source;
   const options = { tempDir: source["temp-dir"] || tmpdir(), keeps: source["keep-copy"] && !source["no-keep"] };
   if (url === "") await checkComplete(snapshot, { ...source, "skip-hash-check": true });
-  const state = url === "" ? await openSnapshot(snapshot, options) : await openBackup(source, options);
+  const state: OpenState & { readonly point?: ReachedPoint } =
+    url === "" ? await openSnapshot(snapshot, options) : await openBackup(source, options);
   const closing = new AbortController();
   const call = serveFrozen(state.reader, (error) => closing.abort(error));
   const transport = { connect: () => connectInProcess(call, closing.signal) };
@@ -50,11 +52,14 @@ export async function openCopy(config: SessionConfig, source: CopySource): Promi
     options: { transport, routing: "spread", requireLeader: false, log: () => {} },
     address: () => "http://copy.invalid:2379",
   };
-  return Session.ofCopy(config, connection, () => {
+  const session = Session.ofCopy(config, connection, () => {
     closing.abort();
     clearInterval(running);
     state[Symbol.dispose]();
   });
+  const { point } = state;
+  const flags = { flag: source.revisionFlag ?? "--rev", changes: source.changes };
+  return point === undefined ? session : await session.closeUnless(() => checkKeysOrdered(session, point, flags));
 }
 
 async function reportKept({ keptIn }: OpenState): Promise<void> {

@@ -5,6 +5,7 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
+import { prefixEnd } from "../../base/keys/keys.js";
 import { formatCount, humanSize } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer, seconds } from "../command-line/flags.js";
@@ -113,7 +114,8 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     const move = parseKeyMove(values);
     checkFlags(values, move);
     checkEvenPrefixes(move);
-    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
+    const changes = [{ key: move.prefix, rangeEnd: prefixEnd(move.prefix) }];
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at, changes });
     if (values["dry-run"]) {
       await using source = await this.connect("report");
       await using destination = await openDestination(source, address, values);

@@ -4,11 +4,12 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { State } from "../../admin/keys/compare-and-swap.js";
 import { goQuote } from "../../base/go/go-formats.js";
-import { keyText } from "../../base/keys/keys.js";
+import { keyText, prefixEnd } from "../../base/keys/keys.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { copyFlags } from "../command-line/backup-flags.js";
 import { atFlag, integer, list } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
+import type { RevisionFlags } from "../session/revision-at-time.js";
 import type { Session } from "../session/session.js";
 
 export default class Revert extends BaseCommand<typeof Revert> {
@@ -16,7 +17,8 @@ export default class Revert extends BaseCommand<typeof Revert> {
   static override description =
     "Restores the key's value at the target revision. If the key did not exist then, it is deleted. Shows the diff at a\n" +
     "terminal or with --values, and otherwise the sizes.\n" +
-    "Nothing is written if the key changes concurrently. The key keeps its current lease. A compacted revision needs --from-backup.\n\n" +
+    "Nothing is written if the key changes concurrently. The key keeps its current lease. A compacted revision needs --from-backup.\n" +
+    "--at fails if the keys were written too close to that time, as within its second, and names the revisions to choose from.\n\n" +
     "A key with a lease belongs to a running client, so it is neither deleted nor recreated. A key that now has a different\n" +
     "lease is skipped too. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
     "With --prefix, deleted keys are restored, and newer keys are kept unless you pass --delete-new. The revert is atomic\n" +
@@ -65,9 +67,6 @@ export default class Revert extends BaseCommand<typeof Revert> {
     const mode = this.parseMode(args, values);
     const flag = this.given.has("rev") ? "rev" : "to";
     const to = values[flag];
-    const resolveRevision = await this.revisionResolver({ revision: to, at, flag: `--${flag}` });
-    if (at === "" && to <= 0n && (this.given.has(flag) || !this.given.has("from-snapshot")))
-      throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
     // The cluster may have been restored since, so its revisions cannot be compared with those of a copy.
     if (this.readsCopy && this.given.has("until") && until <= 0n)
       throw badArguments("--until needs a revision of 1 or more");
@@ -75,9 +74,16 @@ export default class Revert extends BaseCommand<typeof Revert> {
     const names = mode === "namespace" ? [(args[0] ?? "/registry").replace(/\/?$/, "/")] : args;
     const selectors = names.map((name) => parseSelector(name, mode === "pattern"));
     const key = selectors[0]?.prefix ?? new Uint8Array();
+    const changes = selectors.map(({ prefix }) => ({
+      key: prefix,
+      rangeEnd: mode === "key" ? new Uint8Array() : prefixEnd(prefix),
+    }));
+    const resolveRevision = await this.revisionResolver({ revision: to, at, flag: `--${flag}`, changes });
+    if (at === "" && to <= 0n && (this.given.has(flag) || !this.given.has("from-snapshot")))
+      throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
     const config = { ...(await this.sessionConfig("report")), sendsLargeRequests: true };
     await using cluster = await this.connect("report", config);
-    await using copy = this.readsCopy ? await this.openCopy(cluster, key, { ...values, to }) : undefined;
+    await using copy = this.readsCopy ? await this.openCopy(cluster, key, { ...values, to }, changes) : undefined;
     const source = copy ?? cluster;
     const revision =
       (await resolveRevision(source)) ||
@@ -126,7 +132,12 @@ export default class Revert extends BaseCommand<typeof Revert> {
     return mode;
   }
 
-  private async openCopy(cluster: Session, key: Uint8Array, values: RevertFlags): Promise<Session> {
+  private async openCopy(
+    cluster: Session,
+    key: Uint8Array,
+    values: RevertFlags,
+    changes: RevisionFlags["changes"],
+  ): Promise<Session> {
     const { to, until, timeline, "from-backup": url } = values;
     const findTimeline = async (): Promise<string> => {
       // This read reports a lost quorum, a missing permission or a compacted `until` before the download.
@@ -135,7 +146,7 @@ export default class Revert extends BaseCommand<typeof Revert> {
       const { chooseOwnTimeline } = await import("../backup/own-timeline.js");
       return await chooseOwnTimeline(cluster, { url, timeline, clusterId: header?.clusterId ?? 0n });
     };
-    return await this.connectOrOpenCopy("report", { rev: to, revisionFlag: "--to", findTimeline });
+    return await this.connectOrOpenCopy("report", { rev: to, revisionFlag: "--to", findTimeline, changes });
   }
 }
 

@@ -7,12 +7,57 @@ import { exactTimeText, timeText } from "../output/format-time.js";
 import { writeError } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
+type KeyRange = { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
+
 export interface RevisionFlags {
   /** The value of the revision flag, or 0n if it is not set. */
   readonly revision: bigint;
   readonly at: string;
   /** Name of the revision flag that `--at` replaces. */
-  readonly flag?: string;
+  readonly flag?: string | undefined;
+  /** The keys that the command restores or copies. If a change of them may be later than the time, the command fails instead of warning. */
+  readonly changes?: readonly KeyRange[] | undefined;
+}
+
+/** The revisions after the first, up to the second, may be later than the requested time. */
+interface UncertainRevisions {
+  readonly lastCertainRevision: bigint | number;
+  readonly revision: bigint | number;
+}
+
+/** The limit of one Moments call. */
+const momentsMax = 1000;
+
+/** Throws Failure (exit code 1) if there are uncertain revisions. `flag` takes a revision. */
+export function checkOrdered({ lastCertainRevision: certain, revision }: UncertainRevisions, flag: string): void {
+  if (certain >= revision) return;
+  const earlier = certain > 0 ? `${flag} ${certain} to leave them out` : `${flag} with an earlier revision`;
+  const problem = `the writes after revision ${certain} are too close to the time of --at to determine their order`;
+  throw new Failure(
+    ExitCode.Error,
+    `${problem}: pass ${earlier}, ${flag} ${revision} to include them, or a more precise time`,
+  );
+}
+
+/** Like `checkOrdered`, but ignores revisions that left these keys alone. Otherwise no time could be used on a busy cluster. */
+export async function checkKeysOrdered(
+  session: Session,
+  found: UncertainRevisions,
+  { changes = [], flag = "--rev" }: Pick<RevisionFlags, "changes" | "flag">,
+): Promise<void> {
+  const certain = BigInt(found.lastCertainRevision);
+  const count = Number(BigInt(found.revision) - certain);
+  const mayHaveChanged = async ({ key: start, rangeEnd }: KeyRange): Promise<boolean> => {
+    if (certain === 0n || count > momentsMax) return true;
+    const key = start.length > 0 ? start : Uint8Array.of(0);
+    const revisions = Array.from({ length: count }, (_, at) => certain + BigInt(at + 1));
+    const { moments } = await session.raw.times.moments({ key, rangeEnd, revisions }, session.deadline());
+    // A compacted change has no moment, so check that the history is still there.
+    await session.raw.kv.range({ key, revision: certain, countOnly: true }, session.deadline());
+    return moments.length > 0;
+  };
+  for (const keys of count > 0 ? changes : [])
+    if (await mayHaveChanged(keys).catch(() => true)) checkOrdered(found, flag);
 }
 
 /** Validates the flags and returns a function that looks up the revision. Throws Failure (exit code 128) for invalid flags. */
@@ -20,10 +65,11 @@ export function revisionResolver({
   revision,
   at,
   flag = "--rev",
+  changes,
 }: RevisionFlags): (session: Session) => Promise<bigint> {
   if (revision !== 0n) throw badArguments(`\`--at\` and \`${flag}\` cannot be set at the same time, choose one`);
   const time = parseTime(at, new Date());
-  return (session) => revisionAt(session, time, flag);
+  return (session) => revisionAt(session, time, { flag, changes });
 }
 
 /**
@@ -60,15 +106,21 @@ async function lookUp(session: Session, past: PastTime, advice: string): Promise
 }
 
 /** Returns the latest revision at the time `past`. Throws Failure (exit code 1) if the server cannot determine the revision. */
-async function revisionAt(session: Session, past: PastTime, flag: string): Promise<bigint> {
+async function revisionAt(
+  session: Session,
+  past: PastTime,
+  { flag, changes }: Pick<RevisionFlags, "flag" | "changes">,
+): Promise<bigint> {
   const format = timeFormat(past);
-  const { revision, earliest, missing, unordered } = await lookUp(session, past, `use ${flag} instead of --at`);
+  const found = await lookUp(session, past, `use ${flag} instead of --at`);
+  const { revision, earliest, missing, unordered } = found;
   if (revision === 0n) {
     const known =
       earliest === undefined ? "no revision has a timestamp yet" : `the earliest available time is ${format(earliest)}`;
     throw new Failure(ExitCode.Error, `no revision found for ${format(past.time)}: ${known}`);
   }
   if (missing !== undefined) throw new Failure(ExitCode.Error, `${missing}. To use it, pass ${flag} ${revision}.`);
-  if (unordered !== undefined) await writeError(`Warning: ${unordered}. To choose a revision, use ${flag}.`);
+  if (changes !== undefined) await checkKeysOrdered(session, found, { flag, changes });
+  else if (unordered !== undefined) await writeError(`Warning: ${unordered}. To choose a revision, use ${flag}.`);
   return revision;
 }

@@ -89,7 +89,8 @@ export async function openRestoredState(
   // The revisions of an agent's timeline can repeat, so only a listing shows whether its copy is still the right one.
   const isFixed = target.kind !== "latest" && !isAgentTimeline(timeline);
   const opened = await openCopy<BackupCopy>(`${url} ${timeline}`, options, {
-    isCurrent: (kept) => isFixed && kept.keys === keys && kept.state !== undefined && isDeepStrictEqual(kept.target, target),
+    isCurrent: (kept) =>
+      isFixed && kept.keys === keys && kept.state !== undefined && isDeepStrictEqual(kept.target, target),
     build: async (dir, kept) => {
       const state = kept?.about.keys === keys && precedes(kept.about.point) ? kept.about.state : undefined;
       try {
@@ -174,7 +175,10 @@ export function pruneCopies(tempDir: string, keeps = false): readonly string[] {
   }
   const dirs = fs.readdirSync(shelf).map((name) => join(shelf, name));
   const oldestMs = Date.now() - unusedMsMax;
-  const unused = dirs.filter((dir) => !basename(dir).startsWith(keptPrefix) || (fs.statSync(dir, { throwIfNoEntry: false })?.mtimeMs ?? 0) < oldestMs);
+  const unused = dirs.filter(
+    (dir) =>
+      !basename(dir).startsWith(keptPrefix) || (fs.statSync(dir, { throwIfNoEntry: false })?.mtimeMs ?? 0) < oldestMs,
+  );
   unused.forEach(removeCopy);
   return dirs.filter((dir) => !unused.includes(dir));
 }

@@ -266,7 +266,7 @@ describe("backup restore", () => {
       "restore",
       backup.url,
       identity,
-      "--at=2026-12-10T00:00:03Z",
+      "--at=2026-12-10T00:00:03.999Z",
       ...restoreFlags(member, [member]),
     );
     expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b2500000000\b/s);
@@ -282,6 +282,21 @@ describe("backup restore", () => {
     ]);
     expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 2_500_000_001 } });
     expect((await litectl(["get", "a", "--rev=5", at])).stderr).toContain("compacted");
+  });
+
+  it("refuses a time whose second or millisecond has writes, and names the revisions around them", async () => {
+    using own = await BackupFixture.create();
+    await own.writer.snapshot("base");
+    await own.writer.mark(1000).put("k").mark(3200).put("k").mark(3700).put("k").mark(9000).put("k").ship();
+    const restore = (time: string, ...flags: string[]) =>
+      litectl(["backup", "restore", own.url, `--at=2026-12-10T00:00:${time}Z`, `--output=${own.path(time)}`, ...flags]);
+    const choice = (text: string) => ({ exitCode: 1, stderr: expect.stringContaining(text) as string });
+    expect(await restore("03")).toMatchObject(choice("--rev 2 to leave them out, --rev 4 to include them"));
+    expect(await restore("03.700")).toMatchObject(choice("--rev 3 to leave them out, --rev 4 to include them"));
+    expect(own.leftovers()).toEqual([]);
+    expect((await restore("02")).stdout).toMatch(/^Restored revision 2 /);
+    expect((await restore("03.500")).stdout).toMatch(/^Restored revision 3 /);
+    expect((await restore("03", "--allow-uncertain")).stdout).toMatch(/^Restored revision 4 /);
   });
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
@@ -336,7 +351,7 @@ describe("backup restore", () => {
     member.launch();
     expect(await member.gone()).toBe(1);
     expect(member.log).toContain("if a restore into it was killed, delete it and restore again");
-    expect(own.leftovers()).toEqual([expect.stringMatching(/^litecd-copy-/)]);
+    await expect.poll(() => own.leftovers(), { timeout: 20_000 }).toEqual([]);
     await run("backup", "restore", own.url, output);
     expect(own.leftovers()).toEqual(["out.db"]);
   });

@@ -179,6 +179,7 @@ describe("--from-backup", () => {
     expect((await getOnce()).stderr).not.toContain("kept");
     expect(readdirSync(path("temp"))).toEqual([]);
     await get("--rev=4");
+    for (const name of readdirSync(shelf())) writeFileSync(join(shelf(), name, "state-1.db"), "");
     for (const [name, ageSeconds] of [
       ["requested-old", 3700],
       ["requested-recent", 3500],
@@ -187,9 +188,20 @@ describe("--from-backup", () => {
       mkdirSync(join(shelf(), name));
       utimesSync(join(shelf(), name), 0, Date.now() / 1000 - ageSeconds);
     }
-    for (const name of readdirSync(shelf())) writeFileSync(join(shelf(), name, "state-1.db"), "");
     expect((await getOnce("--rev=4")).stdout).toBe("three\n");
     expect(readdirSync(shelf())).toEqual(["requested-recent"]);
+  });
+
+  it("reverts to a whole second only if the keys were not written in it", async () => {
+    using writer = await backUp();
+    await writer.mark(40_300).put("other", "x").mark(50_000).put("k", "five").ship();
+    await using server = await startTestServer();
+    const from = [`--from-backup=${pathToFileURL(path("backup")).href}`, `--timeline=${writer.options.timeline}`];
+    const revert = (seconds: number) =>
+      litectl(["revert", "k", `--at=@${startMs / 1000 + seconds}`, ...from, `--endpoints=${server.endpoint}`]);
+    expect(await revert(30)).toMatchObject({ exitCode: 1, stderr: containing("--to 3 to leave them out, --to 4") });
+    expect(await revert(40)).toMatchObject({ exitCode: 0 });
+    expect(await litectl(["get", "k", `--endpoints=${server.endpoint}`])).toMatchObject({ stdout: "k\nthree\n" });
   });
 
   it("serves a kept copy only with the identity that decrypted it", async () => {

@@ -43,6 +43,22 @@ onServers((server) => {
     });
   });
 
+  it("revert and make-mirror refuse a time if their keys were written in its second", async ({ skip }) => {
+    if (!(await hasTimestamps())) skip();
+    const { revision } = (await server.client.delete("app/new")).header;
+    const time = (await server.client.moments("app/new", [revision])).get(revision)?.time ?? new Date(0);
+    const at = `--at=@${Math.floor(time.getTime() / 1000)}`;
+    const choice = (flag: string) => ({
+      exitCode: 1,
+      stderr: expect.stringMatching(`, ${flag} ${revision} to include them`) as string,
+    });
+    expect(await run("revert", "app/new", at)).toMatchObject(choice("--to"));
+    expect(await run("revert", "--prefix", "other", "app/", at)).toMatchObject(choice("--to"));
+    expect(
+      await run("make-mirror", "--dry-run", "--prefix=app/", "--dest-prefix=copy/", at, server.endpoint),
+    ).toMatchObject(choice("--rev"));
+  });
+
   it("tree and find read at --rev", async () => {
     expect(await output("tree", "app/", "--rev", then)).toBe("1  app/image\n1  app/replicas\n");
     expect(await output("find", "app/*", "--rev", then)).toBe("app/image\napp/replicas\n");

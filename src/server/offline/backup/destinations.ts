@@ -100,7 +100,11 @@ export async function inTemporaryFolder<T>(parent: string, work: FolderWork<T>):
  */
 function deleteIfKilled(dir: string): ChildProcess {
   const script = 'read -r _; rm -rf -- "$0"';
-  const shell = spawn("/bin/sh", ["-c", script, dir], { env: { PATH: process.env["PATH"] }, detached: true, stdio: ["pipe", "ignore", "ignore"] });
+  const shell = spawn("/bin/sh", ["-c", script, dir], {
+    env: { PATH: process.env["PATH"] },
+    detached: true,
+    stdio: ["pipe", "ignore", "ignore"],
+  });
   return shell.on("error", () => undefined);
 }
 

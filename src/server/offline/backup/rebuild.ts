@@ -45,7 +45,7 @@ import { checkAhead, findFork } from "./history-check.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
 import { loadStart } from "./snapshot-download.js";
-import { findTimeStop } from "./time-stop.js";
+import { findTimeStop, readLastCertain } from "./time-stop.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
 const bypassNote = "the state was restored from other objects";
@@ -250,6 +250,7 @@ export class Rebuild {
       entries: index - snapshot.index,
       hashes: hashes + (isConfirmed || unconfirmed !== undefined ? 0 : 1),
       unconfirmed,
+      lastCertainRevision: readLastCertain(this.#dir, this.#request) ?? revision,
       isAtRevision: target.kind === "revision" || revisionIndex === index,
       doubts,
       warnings: [...doubts, ...(unconfirmed === undefined ? [] : [unconfirmed]), ...bypassed(timeline, plan, point)],

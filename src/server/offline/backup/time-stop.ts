@@ -6,13 +6,16 @@
  * ends with the entries of the last mark that is not too late. See state/time/timestamp-recorder.ts.
  */
 import { clockDriftMsMax } from "../../../backup/format/chains.js";
-import type { Segment } from "../../../backup/format/names.js";
+import { isAgentTimeline, type Segment } from "../../../backup/format/names.js";
 import { ambiguousTime, type Plan, type Target } from "../../../backup/format/plan.js";
 import type { LogEntry } from "../../../backup/format/segment.js";
+import { firstStateFile } from "../../sqlite/data-directory-files.js";
 import { decodeCommand } from "../../state/command-codec.js";
+import { openStateReader } from "../../state/file/open-reader.js";
 import { unpackSpan } from "../../state/time/timestamp-milliseconds.js";
 import { secondsMin } from "../../state/time/timestamp-recorder.js";
 import type { SegmentReader } from "./segment-reader.js";
+import type { BackupRequest } from "./types.js";
 
 type TimeTarget = Extract<Target, { kind: "time" }>;
 
@@ -59,6 +62,20 @@ export async function findTimeStop(
     if (!snapshotHasTime) search.add({ index: snapshot.index + 1, kind: "leader" });
     return { ...search.result(), doubtsSnapshot: !snapshotHasTime && snapshot.kind === "periodic" };
   };
+}
+
+/** Returns the last revision of the restored state that was certainly written before the target time, if the state has a timestamp for it. */
+export function readLastCertain(dir: string, { target, timeline }: BackupRequest): number | undefined {
+  // In an agent's timeline, a time only selects a snapshot.
+  if (target.kind !== "time" || isAgentTimeline(timeline)) return undefined;
+  const { fromMs, toMs } = target;
+  const state = openStateReader({ dir, file: firstStateFile });
+  try {
+    const found = state.reader.revisionAt(Math.floor(fromMs / 1000), fromMs === toMs ? fromMs % 1000 : undefined);
+    return found.revision === 0 ? undefined : found.orderedRevision;
+  } finally {
+    state.close();
+  }
 }
 
 /** Takes the events after the last mark that is not too late, newest first. */

@@ -36,6 +36,8 @@ export interface ReachedPoint extends RestorePoint {
   readonly doubts: readonly string[];
   /** The warning, if no recorded hash confirms the state. It is also in `warnings`. */
   readonly unconfirmed: string | undefined;
+  /** The revisions after this one lie within the resolution of the requested time, so they may be later than that time. */
+  readonly lastCertainRevision: number;
   /** Whether a restore to `revision` gives the same state. If not, leases or users may have changed after that revision. */
   readonly isAtRevision: boolean;
   /** The messages can contain object names, which are untrusted text. */
