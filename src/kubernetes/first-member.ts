@@ -5,19 +5,20 @@ import { join } from "node:path";
 import { type Pass, Waiting } from "./release.js";
 
 export async function createFirstMember(pass: Pass, dataDir: string): Promise<void> {
-  const { url, at, timeline, snapshot } = pass.release.restore;
+  const { url, at, revision, timeline, snapshot, reviveCredentials } = pass.release.restore;
+  const revival = reviveCredentials ? ["--revive-credentials"] : [];
   const [keysDir, restored] = [join(pass.runDir, "restore"), join(dataDir, "restored.db")];
   try {
     const keys = await fetchKeys(pass, keysDir);
     if (url !== "") {
-      const source = toFlags({ at, timeline, identity: keys["identity"], output: restored });
-      await run(pass, dataDir, ["litectl", "backup", "restore", ...source, "--", url]);
+      const source = toFlags({ at, rev: revision, timeline, identity: keys["identity"], output: restored });
+      await run(pass, dataDir, ["litectl", "backup", "restore", ...source, ...revival, "--", url]);
     }
     const flags = toFlags({
       snapshot: url === "" ? snapshot : restored,
       "ca-keys": keys["ca.json"],
     });
-    await run(pass, dataDir, ["litecd", "init", "--no-serve", ...flags]);
+    await run(pass, dataDir, ["litecd", "init", "--no-serve", ...flags, ...revival]);
   } finally {
     for (const path of [keysDir, restored]) rmSync(path, { recursive: true, force: true });
   }

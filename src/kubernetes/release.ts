@@ -13,9 +13,11 @@ export interface DeclaredUser {
 export interface RestoreSource {
   readonly url: string;
   readonly at: string;
+  readonly revision: string;
   readonly timeline: string;
   readonly snapshot: string;
   readonly secretName: string;
+  readonly reviveCredentials: boolean;
 }
 
 export interface Release {

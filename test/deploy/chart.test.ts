@@ -127,6 +127,14 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
     expect(findStatefulSet(render(values)).template).toEqual(findStatefulSet(render()).template);
   });
 
+  it("passes a large revision to the agent in decimal", () => {
+    const text = JSON.stringify(
+      render({ restore: { url: "s3://a", revision: 1_000_000_007, reviveCredentials: true } }),
+    );
+    expect(text).toMatch(/revision[\\": ]+1000000007[\\]/);
+    expect(text).toMatch(/reviveCredentials[\\": ]+true/);
+  });
+
   it("applies the values for images, labels, security, volumes, scheduling and backup", () => {
     const [digest, volume] = [`sha256:${"0".repeat(64)}`, { name: "extra", mountPath: "/extra" }];
     const objects = render({

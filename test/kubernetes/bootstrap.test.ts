@@ -140,7 +140,11 @@ describe("the agent's bootstrap", { timeout: 120_000 }, () => {
     await cluster.connect().put("colour", "blue");
     await cluster.connect().maintenance.snapshot().save(snapshot);
     await member.stop();
-    await bootstrap(pod);
+    await expect(bootstrap(pod)).rejects.toThrow("--revive-credentials");
+    await bootstrap({
+      ...pod,
+      release: { ...pod.release, restore: { ...pod.release.restore, reviveCredentials: true } },
+    });
     expect(existsSync(join(pod.runDir, "restore"))).toBe(false);
     await cluster.join(member, [`--data-dir=${pod.dataDir}`]).logged();
     const { header, kvs } = await cluster.connect().raw.kv.range({ key: Buffer.from("colour") });

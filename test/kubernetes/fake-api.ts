@@ -50,7 +50,15 @@ export class FakeApi {
   }
 }
 
-export const noRestore = { url: "", at: "", timeline: "", snapshot: "", secretName: "" };
+export const noRestore = {
+  url: "",
+  at: "",
+  revision: "",
+  timeline: "",
+  snapshot: "",
+  secretName: "",
+  reviveCredentials: false,
+};
 
 export function createPass(api: FakeApi, pod: Partial<Pass>, release: Partial<Release> = {}): Pass {
   return {

@@ -281,6 +281,7 @@ const modules: readonly Module[] = [
       sqlite,
       "src/server/raft-log/",
       "src/server/peer/origin.ts",
+      "src/server/managed/trust-document.ts",
       "src/server/state/",
       "proto/",
     ],

@@ -74,14 +74,17 @@ backup:
 
 # The data of a new cluster. These values have no effect on a cluster that has been bootstrapped.
 restore:
-  # The URL of a continuous backup, and optionally a time and a timeline from "litectl backup list".
+  # The URL of a continuous backup, and optionally a time or a revision, and a timeline from "litectl backup list".
   url: ""
   at: ""
+  revision: ""
   timeline: ""
   # Instead of a URL: the path of a litecd or etcd snapshot on one of the extraVolumes.
   snapshot: ""
   # A Secret with the keys "identity" (decrypts the backup) and "ca.json" (keeps the CAs). Either may be missing.
   secretName: ""
+  # Also undo the later revocations of certificates and deletions of users. A snapshot with "ca.json" needs this.
+  reviveCredentials: false
 
 # Part of each member's address, so it cannot be changed later.
 clusterDomain: cluster.local

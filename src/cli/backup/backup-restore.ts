@@ -102,7 +102,11 @@ function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember)
   if (initialCluster.length === 1) return start;
   if (point.isAtRevision) {
     const same = `--timeline ${point.timeline} --rev ${point.revision} --bump-revision ${bumpRevision}`;
-    return [...start, "All members need identical data. Restore the other members with these flags:", `  ${same}`];
+    return [
+      ...start,
+      "All members need identical data. Restore the other members with the same flags, and these:",
+      `  ${same}`,
+    ];
   }
   return [
     "All members need identical data, or they refuse each other. This state cannot be selected with --rev, because leases, users or members",

@@ -136,7 +136,7 @@ export async function printWarnings({ warnings }: Pick<ReachedPoint, "warnings">
 }
 
 /** A point of a backup, as given on the command line. */
-export interface BackupSource {
+export interface BackupSource extends Pick<BackupRequest, "revivesCredentials"> {
   readonly url: string;
   /** The values of `--identity` and `--timeline`. */
   readonly identity: readonly string[];
@@ -148,14 +148,14 @@ export interface BackupSource {
 
 /** Opens the store, reads the identities and chooses the timeline, with a prompt if necessary. */
 export async function withBackupSource<T>(
-  { url, identity, timeline: prefix, target, revisionFlag = "--rev" }: BackupSource,
+  { url, identity, timeline: prefix, target, revisionFlag = "--rev", revivesCredentials }: BackupSource,
   work: (request: Omit<BackupRequest, keyof Controls>) => Promise<T>,
 ): Promise<T> {
   return await withBackupStore(url, async (store) => {
     const identities = await loadIdentities(identity);
     const timeline = await chooseTimeline(store, prefix);
     try {
-      return await work({ store, identities, target, timeline });
+      return await work({ store, identities, target, timeline, revivesCredentials });
     } catch (error) {
       if (!(error instanceof BackupRefused)) throw error;
       const advice = await suggestTimelines(store, timeline, target);

@@ -39,6 +39,10 @@ export const initFlags = {
   ),
   "skip-hash-check": toggle(false, "Accept a --snapshot that has no checksum, such as a copied database file."),
   "ca-keys": text("", "Use the CAs in this copy of a member's pki/ca.json instead of creating new ones."),
+  "revive-credentials": toggle(
+    false,
+    "With --snapshot and --ca-keys: accept that certificates and users that were revoked or deleted after the snapshot work again.",
+  ),
   "adopt-ca-cert": text(
     "",
     "PEM file of an existing CA, such as kubeadm's etcd/ca.crt, whose clients keep their files. It is never trusted for peers.",

@@ -17,6 +17,7 @@ import { readAdoptedCa } from "../../serving/tls/adopted-ca.js";
 import { defaultDialer } from "../../serving/tls/setup.js";
 import { PasswordThreads } from "../api/auth/passwords.js";
 import type { ServerConfig } from "../config/config.js";
+import { ConfigError } from "../config/settings.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { assertUsable } from "../member/directory-checks.js";
 import { memberDirectory, openMember } from "../member/member.js";
@@ -144,6 +145,7 @@ async function prepareMember({ config, signal, onFatal }: ManagedOptions, cluste
   try {
     member.start();
     await member.replica.linearizableRead({ signal });
+    checkRevival(new TrustStore(member.replica).local(), cluster);
     await storeTrust(member.replica, cluster.document, { signal });
     await enableAuthentication(member.replica, cluster.init.adoption?.roots ?? [], { signal });
   } catch (error) {
@@ -183,6 +185,21 @@ async function planMember(
     signal,
   });
   return undefined;
+}
+
+/** The old CAs vouch for every certificate that they ever signed, so a restore must have the latest revocations, or the operator's consent. */
+function checkRevival(restored: TrustDocument | undefined, { init, document: { authorities } }: NewCluster): void {
+  if (init.snapshot === undefined || init.caKeys === undefined || init.revivesCredentials) return;
+  const { generation, current } = restored?.authorities ?? authorities;
+  const isReplaced = authorities.generation < generation && authorities.current.client !== current.client;
+  if (restored?.hasLaterRevocations === true && !isReplaced) return;
+  const problem = isReplaced
+    ? "a rotation has replaced the CAs of --ca-keys, so their certificates would work again: use a newer ca.json"
+    : "with --ca-keys, certificates and users that were revoked or deleted after this snapshot would work again: use a file from 'litectl backup restore' of the latest continuous backup";
+  throw new ConfigError(
+    `${problem}, or omit --ca-keys to get new CAs, or pass --revive-credentials and repeat the revocations`,
+    2,
+  );
 }
 
 /**

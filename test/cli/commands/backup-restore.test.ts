@@ -31,6 +31,7 @@ beforeAll(async () => {
 afterAll(() => backup[Symbol.dispose]());
 
 const json = async (...argv: string[]): Promise<unknown> => JSON.parse(await run(...argv, "-w", "json"));
+const choice = (text: string) => ({ exitCode: 1, stderr: expect.stringContaining(text) as string });
 const span = "from revision 2 at 2026-12-10T00:00:00.000Z to revision 9 at 2026-12-10T00:00:07.000Z";
 
 /** Creates an agent's backup of an etcd with one key. */
@@ -290,13 +291,45 @@ describe("backup restore", () => {
     await own.writer.mark(1000).put("k").mark(3200).put("k").mark(3700).put("k").mark(9000).put("k").ship();
     const restore = (time: string, ...flags: string[]) =>
       litectl(["backup", "restore", own.url, `--at=2026-12-10T00:00:${time}Z`, `--output=${own.path(time)}`, ...flags]);
-    const choice = (text: string) => ({ exitCode: 1, stderr: expect.stringContaining(text) as string });
     expect(await restore("03")).toMatchObject(choice("--rev 2 to leave them out, --rev 4 to include them"));
     expect(await restore("03.700")).toMatchObject(choice("--rev 3 to leave them out, --rev 4 to include them"));
     expect(own.leftovers()).toEqual([]);
     expect((await restore("02")).stdout).toMatch(/^Restored revision 2 /);
     expect((await restore("03.500")).stdout).toMatch(/^Restored revision 3 /);
     expect((await restore("03", "--allow-uncertain")).stdout).toMatch(/^Restored revision 4 /);
+  });
+
+  it("keeps later deletions of users alike for all members, and fails if it cannot read them", async () => {
+    using own = await BackupFixture.create();
+    const { writer } = own;
+    await writer.snapshot("base");
+    for (const name of ["ada", "bob"])
+      writer.command({
+        $case: "auth",
+        value: { op: { $case: "userAdd", value: { name, passwordHash: "", noPassword: true } } },
+      });
+    await writer.mark(1000).put("k").ship();
+    writer.command({ $case: "auth", value: { op: { $case: "userDelete", value: { name: "ada" } } } });
+    const lost = await writer.ship();
+    await writer.mark(2000).put("k").ship();
+    const restore = (...flags: string[]) => litectl(["backup", "restore", own.url, "--rev=2", ...flags]);
+    const users = async (file: string, ...flags: string[]) => {
+      expect(await restore(`--output=${own.path(file)}`, ...flags)).toMatchObject({ exitCode: 0 });
+      return (await run("export", "--auth", `--from-snapshot=${own.path(file)}`)).match(/ada|bob/g);
+    };
+    expect(await users("kept.db")).toEqual(["bob"]);
+    const origin = async (dir: string, ...flags: string[]) => {
+      expect(await restore(`--data-dir=${own.path(dir)}`, ...flags)).toMatchObject({ exitCode: 0 });
+      return readOriginRecord(own.path(dir, "member"))?.origin;
+    };
+    const first = await origin("m1");
+    expect(await origin("m2")).toEqual(first);
+    expect(await origin("m3", "--revive-credentials")).not.toEqual(first);
+
+    rmSync(own.path("store", lost.name));
+    const { exitCode, stderr } = await restore(`--output=${own.path("revived.db")}`);
+    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("pass --revive-credentials")]);
+    expect(await users("revived.db", "--revive-credentials")).toEqual(["ada", "bob"]);
   });
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {

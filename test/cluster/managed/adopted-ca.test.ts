@@ -189,7 +189,11 @@ describe("a cluster with an adopted CA", { timeout: 120_000 }, () => {
     await expectRejected(first, signed(root, "/CN=api"), "from a parent or child of the adopted CA");
     const snapshot = join(cluster.directory, "snapshot.db");
     await run("litectl", first, cluster.admin, "snapshot", "save", snapshot);
-    await cluster.init(restored, [`--snapshot=${snapshot}`, `--ca-keys=${join(first.dataDir, "pki", "ca.json")}`]);
+    await cluster.init(restored, [
+      `--snapshot=${snapshot}`,
+      `--ca-keys=${join(first.dataDir, "pki", "ca.json")}`,
+      "--revive-credentials",
+    ]);
     await expectAccess(restored, { ...api, cert: api.cert + ca.cert, ca: root.cert });
 
     await cluster.connect(cluster.admin, [restored]).auth.disable();

@@ -1,15 +1,18 @@
 /** The certificates of a deleted user, when the name is used again. */
 
 import { X509Certificate } from "node:crypto";
-import { copyFile } from "node:fs/promises";
+import { copyFile, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, it, vi } from "vitest";
+import { pathToFileURL } from "node:url";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { type Credentials, issueOffline, readAccountId } from "../../../src/admin/credentials/client-certificates.js";
 import { caFilePath, currentCa, readCaFile } from "../../../src/certificates/ca-file.js";
 import { createClientPair, dayMs, validFor } from "../../../src/certificates/issue.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { normalizeSerial } from "../../../src/server/managed/trust-document.js";
+import { litectl } from "../../cli/captured.js";
 import { issue, ManagedCluster, type ManagedMember } from "../../support/managed.js";
 import { litecd } from "../../support/member.js";
 import { buildReleasedVersion, hasReleasedCommits, previousCommit } from "../released-version.js";
@@ -85,6 +88,32 @@ describe("a certificate from before its user's deletion", () => {
     expect((await root.raw.trust.trustStatus({})).certificates.filter(({ revoked }) => revoked)).toEqual([]);
   });
 
+  it("stays rejected after a restore of the backup to an earlier point, as does a revoked one", async () => {
+    const directory = await mkdtemp(join(tmpdir(), "litecd-revocations-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const url = pathToFileURL(join(directory, "backup")).href;
+    await using cluster = await ManagedCluster.start(1, [...flags, `--backup-url=${url}`]);
+    const [first, root] = [cluster.member(0), cluster.connect()];
+    for (const name of ["kept", "deleted", "reused"]) await addUser(root, name);
+    const [kept, leaked, reused] = [await issue(root, "kept"), await issue(root, "kept"), await issue(root, "reused")];
+    const { revision } = (await root.put("a", "1")).header;
+    await vi.waitFor(async () => expect((await litectl(["backup", "verify", url])).exitCode).toBe(0), 20_000);
+    const later = await issue(root, "root");
+    for (const { serial } of [leaked, later]) await root.raw.trust.certificateRevoke({ serial });
+    for (const name of ["deleted", "reused"]) await root.auth.users.delete(name);
+    await addUser(root, "reused");
+    const [snapshot, caKeys] = [join(directory, "snapshot.db"), join(directory, "ca.json")];
+    await copyFile(caFilePath(first.dataDir), caKeys);
+    await first.stop("SIGTERM");
+
+    const { stderr } = await litectl(["backup", "restore", url, `--rev=${revision}`, `--output=${snapshot}`]);
+    expect(stderr).toMatch(/"deleted" was deleted later.*"reused" was deleted later.*stay revoked: 3/s);
+    await first.wipe();
+    await cluster.init(first, [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`]);
+    expect((await cluster.connect(kept).raw.auth.userList({})).users).toEqual(["kept", "root"]);
+    for (const credentials of [leaked, later, reused]) await expectRejected(cluster, first, credentials);
+  });
+
   it("stays rejected after a restore, even if the snapshot is older than the user", async () => {
     await using cluster = await ManagedCluster.start(1, flags);
     const [first, root] = [cluster.member(0), cluster.connect()];
@@ -99,7 +128,7 @@ describe("a certificate from before its user's deletion", () => {
     const [current, lost] = [await issue(root, "reused"), await issue(root, "later")];
 
     await first.wipe();
-    await cluster.init(first, [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`]);
+    await cluster.init(first, [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`, "--revive-credentials"]);
     await addUser(cluster.connect(), "later");
     for (const credentials of [current, await signOffline(first, "later")]) await cluster.connect(credentials).get("a");
     for (const credentials of [before, lost]) await expectRejected(cluster, first, credentials);

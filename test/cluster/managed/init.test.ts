@@ -106,7 +106,12 @@ describe("litecd init --snapshot", () => {
       expect(secrets.filter((secret) => readFileSync(file).includes(secret))).toEqual([]);
 
     await first.wipe();
-    await cluster.init(first, [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`, "--bump-revision=1000"]);
+    await cluster.init(first, [
+      `--snapshot=${snapshot}`,
+      `--ca-keys=${caKeys}`,
+      "--revive-credentials",
+      "--bump-revision=1000",
+    ]);
     const { tokens: valid } = await cluster.connect().raw.trust.trustStatus({});
     expect(valid.map(({ id }) => token.includes(`.${id}.`))).toEqual([false]);
     await cluster.join(second).logged();

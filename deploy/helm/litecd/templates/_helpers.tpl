@@ -89,7 +89,8 @@ release: under another name, the pods would find neither their volumes nor the b
 {{- range untilStep (int .Values.replicas) 9 1 }}
 {{- $idleClaims = append $idleClaims (printf "member-%s-%d" $.Release.Name .) }}
 {{- end }}
-{{- $restore := dict }}
+{{- $revision := .Values.restore.revision }}
+{{- $restore := dict "revision" (ternary "" ($revision | int64 | toString) (empty $revision)) "reviveCredentials" (.Values.restore.reviveCredentials | default false) }}
 {{- range list "url" "at" "timeline" "snapshot" "secretName" }}
 {{- $_ := set $restore . (get $.Values.restore . | default "") }}
 {{- end }}

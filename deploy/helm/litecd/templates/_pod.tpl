@@ -144,7 +144,7 @@ limits: { memory: 1Gi }
 {{- if and $agent.restore.url $agent.restore.snapshot }}
 {{- fail "set only one of restore.url and restore.snapshot" }}
 {{- end }}
-{{- if or (and (or $agent.restore.at $agent.restore.timeline) (not $agent.restore.url)) (and $agent.restore.secretName (not $hasSource)) }}
+{{- if or (and (or $agent.restore.at $agent.restore.revision $agent.restore.timeline) (not $agent.restore.url)) (and (or $agent.restore.secretName $agent.restore.reviveCredentials) (not $hasSource)) }}
 {{- fail "restore.url is not set, so the other restore values would be ignored and the cluster would start empty" }}
 {{- end }}
 {{- if and (or .Values.backup.recipients .Values.backup.retention) (not .Values.backup.url) }}

@@ -13,6 +13,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     "Downloads a snapshot from s3://BUCKET/PREFIX or file:///PATH and replays the log that follows it. Needs no cluster. Creates the\n" +
     "data directory of one member, as 'snapshot restore' does. With --output, writes a snapshot file instead, for\n" +
     "'litecd init --snapshot' or for 'snapshot restore' on each member.\n\n" +
+    "Certificates that were revoked after the point stay revoked, and users that were deleted after it stay deleted.\n" +
     "Always prints the point that was reached. Check it: a backup whose newest objects were deleted looks like an idle cluster.\n\n" +
     "The revision is raised above every revision in the backup, and the history is marked as compacted, so that clients notice\n" +
     "the restore. --bump-revision=0 keeps both. Exits with code 2 if the store cannot be read.";
@@ -35,6 +36,9 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
       summary: "accepted as in 'snapshot restore'; a raised revision is always marked",
     }),
     output: Flags.string({ summary: "snapshot file to write instead of a data directory", default: "" }),
+    "revive-credentials": Flags.boolean({
+      summary: "also undo the later revocations of certificates and deletions of users",
+    }),
   };
 
   protected async execute({ args, flags }: Call<typeof BackupRestore>): Promise<void> {
@@ -46,7 +50,13 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     const printer = await this.reportPrinter();
     const { parseTarget } = await import("../../backup/backup-source.js");
     const { restoreBackup } = await import("../../backup/backup-restore.js");
-    const source = { url, identity: flags.identity, timeline: flags.timeline, target: parseTarget(flags, this.given) };
+    const source = {
+      url,
+      identity: flags.identity,
+      timeline: flags.timeline,
+      target: parseTarget(flags, this.given),
+      revivesCredentials: flags["revive-credentials"],
+    };
     await printer.write(
       await restoreBackup(source, destination, { bumpRevision, allowsUncertain: flags["allow-uncertain"] }),
     );

@@ -17,7 +17,7 @@ import { RevisionLimit, raiseRevision } from "../../state/file/restore.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
 import { finishMember, type NewMember, throwIfInterrupted } from "../snapshot-restore.js";
-import { rebuildState } from "./rebuild.js";
+import { rebuildWithRevocations } from "./later-revocations.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
 export interface RestoreRequest extends BackupRequest {
@@ -38,7 +38,7 @@ export async function restoreBackupToDirectory(
   const target = new NewDirectory(member);
   try {
     target.lock();
-    const point = await rebuildState(target.dir, request);
+    const point = await rebuildWithRevocations(target.dir, request, "member");
     request.onProgress?.({ step: "finish" });
     syncFile(closedStateFile(target.dir));
     const bumpRevision = request.bump(point);
@@ -59,7 +59,7 @@ export async function restoreBackupToDirectory(
 export async function restoreBackupToFile(request: RestoreRequest, path: string): Promise<RestoredBackup> {
   assertAbsent(path);
   return await inTemporaryFolder(dirname(path), async (dir) => {
-    const point = await rebuildState(dir, request);
+    const point = await rebuildWithRevocations(dir, request, "file");
     request.onProgress?.({ step: "finish" });
     const bumpRevision = request.bump(point);
     if (bumpRevision > 0n) raiseRevision({ dir, file: firstStateFile, bumpRevision });

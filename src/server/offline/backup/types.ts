@@ -13,6 +13,8 @@ export interface BackupRequest extends ReadOptions {
   /** The timeline's id. */
   readonly timeline: string;
   readonly target: Target;
+  /** Whether a restore also undoes the revocations and the deletions of users that follow the target. */
+  readonly revivesCredentials?: boolean | undefined;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
   /** Called with the name of each snapshot or segment that needs no further check of its checksum or its key. */
   readonly onChecked?: ((name: string) => void) | undefined;

@@ -1,0 +1,133 @@
+/**
+ * Carries the revocations and the deletions of users that follow a restore point into the restored state. Otherwise a restore to before an
+ * incident would let in whoever caused it. They are read from the timeline's latest state, because the log also has commands that failed.
+ */
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { listTimelines, readTimeline } from "../../../backup/format/catalog.js";
+import { BackupRefused } from "../../../backup/format/errors.js";
+import { isAgentTimeline } from "../../../backup/format/names.js";
+import { mapConcurrently } from "../../../base/async/map-concurrently.js";
+import { errorMessage } from "../../../base/error-values.js";
+import type { TrustDocument } from "../../managed/trust-document.js";
+import { createScratchDirectory, firstStateFile } from "../../sqlite/data-directory-files.js";
+import { isDiskFull } from "../../sqlite/storage-errors.js";
+import { serverCaller } from "../../state/auth/auth-types.js";
+import { encodeCommand } from "../../state/command-codec.js";
+import { openStateReader } from "../../state/file/open-reader.js";
+import { openState } from "../../state/file/open-state.js";
+import type { CommandBody } from "../../state/types.js";
+import { OfflineRefused } from "../snapshot-files.js";
+import { rebuildState } from "./rebuild.js";
+import type { BackupRequest, ReachedPoint, ReachedState } from "./types.js";
+
+type Access = ReturnType<typeof readAccess>;
+
+interface Request extends BackupRequest {
+  /** Throws if the caller refuses the point. */
+  readonly bump: (point: ReachedPoint) => unknown;
+}
+
+/** Like `rebuildState`. The warnings list what was carried over. Only a file can reach `litecd init`, which needs the trust document. */
+export async function rebuildWithRevocations(
+  dir: string,
+  request: Request,
+  output: "file" | "member",
+): Promise<ReachedPoint> {
+  let state: ReachedState | undefined;
+  const point = await rebuildState(dir, { ...request, onReached: (reached) => (state = reached) });
+  // An agent's latest snapshot may be hours old, or that of a cluster that has lost its data.
+  if (state === undefined || request.revivesCredentials === true || isAgentTimeline(point.timeline)) return point;
+  request.bump(point);
+  const then = readAccess(dir);
+  if (then.users.length === 0) return point;
+  const resumed = point.warnings.length === 0 ? { path: join(dir, firstStateFile), state } : undefined;
+  const now = request.target.kind === "latest" ? then : await readLatestAccess(dir, { ...request, resumed });
+  const isDeleted = (name: string): boolean =>
+    !now.users.includes(name) || accountId(now, name) !== accountId(then, name);
+  const deleted = then.users.filter((name) => name !== "root" && isDeleted(name));
+  const commands = deleted.map(
+    (name): CommandBody => ({ $case: "auth", value: { op: { $case: "userDelete", value: { name } } } }),
+  );
+  const notes = deleted.map((name) => `user ${JSON.stringify(name)} was deleted later, and stays deleted`);
+  if (output === "file" && then.trust !== undefined && now.trust !== undefined) {
+    // The latest document lacks the records of expired certificates and of replaced CAs.
+    const records = [...then.trust.certificates, ...now.trust.certificates];
+    const certificates = [...new Map(records.map((record) => [record.serial, record])).values()];
+    const hasLaterRevocations = !(await hasSuccessor(request, now.timeMs));
+    const document = JSON.stringify({ ...now.trust, certificates, hasLaterRevocations } satisfies TrustDocument);
+    commands.push({ $case: "trustSet", value: { expectedVersion: BigInt(then.trustVersion), document } });
+    const count = countRevoked(certificates) - countRevoked(then.trust.certificates);
+    if (count > 0) notes.push(`certificates that were revoked later stay revoked: ${count}`);
+  }
+  if (commands.length > 0) apply(dir, state, commands);
+  return {
+    ...point,
+    warnings: [...point.warnings, ...notes.map((note) => `${note}; --revive-credentials undoes that too`)],
+  };
+}
+
+/** The id changes when a user of a managed cluster is deleted and added again. */
+function accountId({ trust }: Access, name: string): string | undefined {
+  return trust?.accounts?.find(({ user }) => user === name)?.id;
+}
+
+function countRevoked(records: TrustDocument["certificates"]): number {
+  return records.filter(({ revoked }) => revoked).length;
+}
+
+function readAccess(dir: string) {
+  const state = openStateReader({ dir, file: firstStateFile });
+  try {
+    const { reader } = state;
+    const text = reader.trustDocument();
+    return {
+      users: reader
+        .auth()
+        .users()
+        .map(({ name }) => name),
+      trust: text === undefined ? undefined : (JSON.parse(text) as TrustDocument),
+      trustVersion: reader.trustVersion(),
+      timeMs: reader.committedState().timeMs,
+    };
+  } finally {
+    state.close();
+  }
+}
+
+async function readLatestAccess(parent: string, request: BackupRequest): Promise<Access> {
+  const dir = createScratchDirectory(parent);
+  try {
+    const { doubts } = await rebuildState(dir, { ...request, target: { kind: "latest" } });
+    if (doubts.length > 0) throw new BackupRefused(doubts.join("; "));
+    return readAccess(dir);
+  } catch (error) {
+    if (!(error instanceof BackupRefused || error instanceof OfflineRefused || isDiskFull(error))) throw error;
+    const problem = `cannot read the revocations and deletions of users that follow this point: ${errorMessage(error)}`;
+    throw new BackupRefused(
+      `${problem}; to restore without them, pass --revive-credentials, and repeat them afterwards`,
+    );
+  } finally {
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+/** Whether the cluster may have gone on in another timeline, and revoked certificates there. */
+async function hasSuccessor({ store, timeline, signal }: BackupRequest, endMs: number): Promise<boolean> {
+  const others = (await listTimelines(store, signal)).filter((id) => id !== timeline && !isAgentTimeline(id));
+  const listings = await mapConcurrently(others, (id) =>
+    readTimeline(store, id, { fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0, signal }),
+  );
+  return listings.some(({ snapshots }) => snapshots.some(({ timeMs }) => timeMs >= endMs));
+}
+
+function apply(dir: string, { index, term, clusterId }: ReachedState, commands: readonly CommandBody[]): void {
+  const state = openState({ dir, file: firstStateFile, clusterId: BigInt(clusterId), unsafeNoFsync: true });
+  try {
+    const encoded = commands.map((body) => encodeCommand({ origin: 0n, boot: 0, sequence: 0 }, body, serverCaller));
+    state.apply(encoded.map((data, at) => ({ index: index + at + 1, term, kind: "command", data })));
+    state.close();
+  } finally {
+    state.abandon();
+  }
+}
