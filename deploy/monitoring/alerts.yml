@@ -246,6 +246,15 @@ groups:
           summary: "The certificate of a client of {{ $labels.job }} has expired or is about to expire"
           description: After expiry, the client cannot connect. litectl doctor identifies the certificate. Replace or revoke it.
 
+      - alert: LitecdRevocationListUnusable
+        expr: litecd_revocation_list_unusable == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses every new {{ $labels.use }} connection, because its revocation list is unusable"
+          description: Repair the file in --client-crl-file or --peer-crl-file. Do not restart the member, which would not start without it.
+
       - alert: LitecdPeerCertificateRejected
         expr: litecd_peer_certificate_rejected == 1
         for: 3m

@@ -58,7 +58,14 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   let registry: ProxyRegistry | undefined;
   const advertised = values["advertise-client-url"];
   const listed = advertised === "" ? undefined : () => registry?.members() ?? [selfAsMember(advertised)];
-  const pages = createHttpHandler({ members, tls: settings.tls, metrics, hasProfiles: values["enable-pprof"], logger });
+  const pages = createHttpHandler({
+    admission,
+    members,
+    tls: settings.tls,
+    metrics,
+    hasProfiles: values["enable-pprof"],
+    logger,
+  });
   const rpc = createProxyServer({ ...parts, listed }, { ...environment, values, metrics, pages });
   const closeParts = (): void => [parts.cache, parts.renewals, parts.feeds, members].forEach((part) => part.close());
   const ports = await openPorts({ values, admission, rpc, pages, logger }).catch((error: unknown) => {

@@ -5,14 +5,17 @@ import { parseEndpoint } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Endpoint, metricsReply, onlyGet, profileEndpoints, serveEndpoints } from "../serving/http/handler.js";
+import { unusableRevocationList } from "../serving/http/health-checks.js";
 import { errorReply, type Reply, textReply } from "../serving/http/reply.js";
 import type { Metrics } from "../serving/metrics/definitions.js";
+import type { Admission } from "../serving/tls/acceptor.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 
 export interface HttpHandlerOptions {
   readonly members: Members;
   readonly tls: SharedTlsOptions | undefined;
+  readonly admission: Admission | undefined;
   readonly metrics: Metrics;
   readonly hasProfiles: boolean;
   readonly logger: Logger;
@@ -24,7 +27,7 @@ const proxyMetricNames = /^(?:etcd|litecd)_grpc_proxy_/;
 
 export function createHttpHandler(options: HttpHandlerOptions): RequestListener {
   const coalescer = new Coalescer<Reply>();
-  const health = onlyGet(() => coalescer.run("health", () => checkHealth(options.members)));
+  const health = onlyGet(() => coalescer.run("health", () => checkHealth(options)));
   const endpoints = new Map<string, Endpoint>([
     ["/health", health],
     ["/proxy/health", health],
@@ -35,8 +38,10 @@ export function createHttpHandler(options: HttpHandlerOptions): RequestListener 
   return serveEndpoints(endpoints, options.logger);
 }
 
-/** The proxy is healthy if a linearizable read through it succeeds. */
-async function checkHealth(members: Members): Promise<Reply> {
+/** The proxy is healthy if a linearizable read through it succeeds, and if it can check the certificates of its clients. */
+async function checkHealth({ members, admission }: HttpHandlerOptions): Promise<Reply> {
+  if (admission?.revocation?.isUsable?.() === false)
+    return errorReply(503, JSON.stringify({ health: "false", reason: unusableRevocationList }));
   const signal = AbortSignal.timeout(healthMsMax);
   try {
     await members.catchUp(signal);

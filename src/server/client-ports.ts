@@ -81,7 +81,7 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
       },
     },
   );
-  const health = createHealthSource(member, () => isServing);
+  const health = createHealthSource(options, () => isServing);
   const metricsServer = createHttpServer(createHttpHandler({ ...httpOptions(options, "metrics"), health }));
   const metrics = (socket: Socket): void => metricsServer.accept(socket);
   // Use the certificate's common name as the user name only with --client-cert-auth.
@@ -178,12 +178,10 @@ function accessRules({ corsOrigins, hostWhitelist, advertiseClientUrls }: Server
   return { corsOrigins, hostWhitelist, ownUrls: advertiseClientUrls };
 }
 
-function httpOptions(
-  { config, logger, member, metrics, position }: ClientPortsOptions,
-  paths: HttpHandlerOptions["paths"],
-): HttpHandlerOptions {
+function httpOptions(options: ClientPortsOptions, paths: HttpHandlerOptions["paths"]): HttpHandlerOptions {
+  const { config, logger, member, metrics, position } = options;
   return {
-    health: createHealthSource(member),
+    health: createHealthSource(options),
     metrics,
     versions: {
       server: serverVersion,
@@ -199,8 +197,12 @@ function httpOptions(
   };
 }
 
-function createHealthSource({ replica }: Member, isServing = (): boolean => true): HttpHealth {
+function createHealthSource(
+  { member: { replica }, admission }: ClientPortsOptions,
+  isServing = (): boolean => true,
+): HttpHealth {
   return {
+    isRevocationListUsable: admission?.revocation?.isUsable?.bind(admission.revocation),
     alarms: () => replica.state.alarms().map(({ type }) => type),
     hasLeader: () => replica.hasLeader(),
     isLearner: () => replica.status().learner,

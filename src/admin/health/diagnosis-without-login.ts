@@ -13,14 +13,15 @@ import {
 } from "./check-support.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./quorum-checks.js";
+import { unusableLists } from "./trust-checks.js";
 import { type Finding, unknown } from "./types.js";
 import { slowApplyFinding, slowRequests, stalledDiskFinding } from "./write-checks.js";
 
 type NamedFinding = Finding & { readonly name: string };
 
 /**
- * Returns findings for endpoints that have no leader or are paused for lack of disk space, or else for a login that timed out. Returns
- * undefined if the login or member list request failed for another reason, such as a wrong password.
+ * Returns findings for endpoints that have no leader, are paused for lack of disk space or have an unusable revocation list, or else for a
+ * login that timed out. Returns undefined if the login or member list request failed for another reason, such as a wrong password.
  */
 export async function findWithoutLogin(
   cluster: ConnectedCluster,
@@ -30,7 +31,10 @@ export async function findWithoutLogin(
   const reports = await Promise.all(endpoints.map((endpoint) => probeEndpoint(cluster, endpoint)));
   const paused = reports.flatMap(pausedFindings);
   const leaderless = reports.filter((report) => hasLeader(report) === false && pausedFindings(report).length === 0);
-  const isUnexplained = paused.length === 0 && leaderless.length === 0;
+  const lists = reports
+    .flatMap((report) => unusableLists(report, report.endpoint))
+    .map((finding) => ({ name: "revocation-list", ...finding }));
+  const isUnexplained = paused.length === 0 && leaderless.length === 0 && lists.length === 0;
   if (isUnexplained && !(hasLoginTimedOut && reports.some(hasLeader))) return undefined;
   const lostQuorum = leaderless.length === 0 ? undefined : describeLostQuorum(reports);
   const leaders = lostQuorum === undefined ? leaderless.map(partitionedFinding) : [noQuorum(lostQuorum)];
@@ -40,6 +44,7 @@ export async function findWithoutLogin(
   return {
     findings: [
       ...(isUnexplained ? slowLoginFindings(reports) : leaders),
+      ...lists,
       ...certificates,
       ...rolledBackFindings(reports),
       ...lostWrites(reports, String).map((finding) => ({ name: "writes-lost", ...finding })),

@@ -82,6 +82,11 @@ function waitingAdvice(id: string): string {
   );
 }
 
+/** A member with a damaged revocation list refuses `doctor` too, so its metrics cannot be read. */
+const refusedAdvice =
+  'The member\'s log has the reason, in "rejected connection". If --client-crl-file is damaged, repair it: ' +
+  "the member refuses every client until then, and would not start again.";
+
 function memberSilent(facts: Facts): Outcome {
   const rolledBack = membersWithLostEntries(facts.members);
   const silent = facts.members.filter(
@@ -97,6 +102,7 @@ function memberSilent(facts: Facts): Outcome {
         what: `${member.name} is not responding at ${urls}: ${why}`,
       };
       if (why === silentMessage) return { ...finding, help: waitingAdvice(hexId(member.id)) };
+      if (why.includes("may be revoked")) return { ...finding, help: refusedAdvice };
       return {
         ...finding,
         help:

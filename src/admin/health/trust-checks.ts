@@ -1,8 +1,8 @@
-/** The `doctor` checks of CA rotations and of client certificates. */
+/** The `doctor` checks of CA rotations, revocation lists and client certificates. */
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, listed, metricOf, noFindings, skipped } from "./check-support.js";
 import { formatHolder, isSame, listCertificatesInUse, reportedCertificates } from "./client-certificates.js";
-import { type Facts, knownValue, type Outcome } from "./types.js";
+import { type Facts, type Finding, knownValue, type MemberFacts, type Outcome } from "./types.js";
 
 const restartAdvice = "Go clients, such as kube-apiserver, read the CA file only once";
 
@@ -52,8 +52,26 @@ function clientCertificateExpires({ trust, members, ownCertificate: own, nowMs }
   return { findings, unseen: trust?.kind === "unknown" ? skipped(trust).unseen : [] };
 }
 
+export function unusableLists({ metrics }: Pick<MemberFacts, "metrics">, member: string): readonly Finding[] {
+  const lists = knownValue(metrics)?.byLabel("litecd_revocation_list_unusable", "use") ?? [];
+  return [...lists]
+    .filter(([, value]) => value === 1)
+    .map(([use]) => ({
+      level: "critical",
+      member,
+      what: `The revocation list of ${member} (--${use}-crl-file) cannot be read or is invalid`,
+      meaning: `The member refuses every new ${use} connection, and would not start again.`,
+      help: "Repair the file. The member reloads it by itself, so do not restart it.",
+    }));
+}
+
+function revocationLists({ members }: Facts): Outcome {
+  return found(...members.flatMap((member) => unusableLists(member, memberName(member))));
+}
+
 export const trustChecks: readonly Check[] = [
   { name: "ca-rotation-open", needs: "more", run: rotationOpen },
+  { name: "revocation-list", needs: "more", run: revocationLists },
   { name: "clients-cut-off", needs: "more", run: clientsCutOff },
   { name: "client-certificate-expires", needs: "more", run: clientCertificateExpires },
 ];

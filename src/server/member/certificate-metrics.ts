@@ -27,6 +27,10 @@ export function readCertificateMetrics(
       metrics.certificateExpirySeconds.labels({ use }).set(first.untilMs / 1_000);
       metrics.certificateLifetimeSeconds.labels({ use }).set((first.untilMs - first.issuedMs) / 1_000);
     }
+    for (const [use, port] of Object.entries({ client: security.clients, peer: security.peers.admission })) {
+      const isUsable = port?.revocation?.isUsable?.();
+      if (isUsable !== undefined) metrics.revocationListUnusable.labels({ use }).set(Number(!isUsable));
+    }
   });
   const { admission, dialer } = security.peers;
   const rejections = new PeerRejections();

@@ -6,14 +6,7 @@ import type { Logger } from "../../runtime/logger.js";
 import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metrics } from "../metrics/definitions.js";
 import { type AccessRules, applyAccessRules, checkOrigin } from "./access.js";
-import {
-  type Check,
-  type CheckKind,
-  checksByKind,
-  type HttpHealth,
-  healthVerdict,
-  runChecks,
-} from "./health-checks.js";
+import { type Check, type CheckKind, type HttpHealth, healthVerdict, listChecks, runChecks } from "./health-checks.js";
 import { errorReply, jsonReply, methodNotAllowed, notFound, type Reply, send, textReply } from "./reply.js";
 
 /** The versions reported by /version. They have the form x.y.z without a suffix, because clients parse them. */
@@ -167,7 +160,7 @@ async function healthReply(
 
 /** /livez and /readyz run all of their checks; /livez/<check> and /readyz/<check> run a single check. */
 function checkEndpoints(kind: CheckKind, options: HttpHandlerOptions): [string, Endpoint][] {
-  const all = checksByKind[kind];
+  const all = listChecks(kind, options.health);
   const endpoint = (checks: readonly Check[]): Endpoint =>
     onlyGet((request) => checkReply(kind, checks, request, options));
   return [

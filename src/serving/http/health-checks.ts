@@ -1,4 +1,4 @@
-/** The checks behind /health, /livez and /readyz. They are the same as etcd's, plus litecd's own checks for low disk space. */
+/** The checks behind /health, /livez and /readyz. They are the same as etcd's, plus litecd's own checks for low disk space and the revocation list. */
 
 import { errorMessage } from "../../base/error-values.js";
 import { type DiskShortage, describeShortage } from "../../base/files/disk-shortage.js";
@@ -12,6 +12,8 @@ export interface HttpHealth {
   isLearner(): boolean;
   /** Reports whether one of the member's disks is low on space, and whether the member is paused as a result. */
   disk?(): { readonly diskShortage?: DiskShortage | undefined; readonly paused?: boolean };
+  /** Present if clients are checked against a revocation list. While the list is unusable, every certificate is refused. */
+  readonly isRevocationListUsable?: (() => boolean) | undefined;
   /** Resolves when the member can serve a linearizable read. Rejects with the error that a client would see. */
   linearizableRead(signal: AbortSignal): Promise<void>;
   /** Resolves when the member can read its local state database. */
@@ -77,13 +79,26 @@ const nonLearner: Check = {
   run: async (health) => (health.isLearner() ? "the member is a learner" : undefined),
 };
 
+export const unusableRevocationList = "--client-crl-file cannot be read or is invalid, so every client is refused";
+
+const revocationList: Check = {
+  name: "revocation_list",
+  run: async (health) => (health.isRevocationListUsable?.() === false ? unusableRevocationList : undefined),
+};
+
 /** A member that fails /livez should be restarted. A member that fails /readyz should receive no traffic. */
-export const checksByKind = {
+const checksByKind = {
   livez: [serializableRead],
   readyz: [dataCorruption, serializableRead, linearizableRead, nonLearner],
 } as const satisfies Readonly<Record<string, readonly Check[]>>;
 
 export type CheckKind = keyof typeof checksByKind;
+
+/** Without a revocation list, the checks are the same as etcd's. */
+export function listChecks(kind: CheckKind, health: HttpHealth): readonly Check[] {
+  const hasList = kind === "readyz" && health.isRevocationListUsable !== undefined;
+  return [...checksByKind[kind], ...(hasList ? [revocationList] : [])];
+}
 
 export interface CheckResult {
   readonly name: string;

@@ -412,6 +412,11 @@ const definitions = {
     "litecd_clients_cut_off",
     "Number of client certificates whose connections a CA rotation closed in the last hour, and whose users have not reconnected. One more while clients reject the new CA.",
   ),
+  revocationListUnusable: gauges(
+    "litecd_revocation_list_unusable",
+    ["use"],
+    "1 while --client-crl-file or --peer-crl-file cannot be read or is invalid, so that every new connection of that kind is refused.",
+  ),
   peerCertificateRejected: gauges(
     rejectionsMetric,
     ["Remote", "direction", "reason"],

@@ -26,7 +26,7 @@ export interface Admission {
   readonly rule: NameRule;
   /** With `requireCertificate`, also admits clients that present none. A certificate that is presented must still be valid. */
   readonly allowsAnonymous?: boolean;
-  readonly revocation: Pick<RevocationList, "problem"> | undefined;
+  readonly revocation: (Pick<RevocationList, "problem"> & Partial<Pick<RevocationList, "isUsable">>) | undefined;
   /** Resolver for checking a client's address against its certificate. If undefined, the check is skipped. */
   readonly names: NameService | undefined;
   /** Called for each client that is admitted with a certificate. The member's metrics wrap it. */

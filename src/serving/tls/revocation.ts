@@ -46,6 +46,11 @@ export class RevocationList {
     return undefined;
   }
 
+  /** Reloads the file. */
+  isUsable(): boolean {
+    return this.problem([]) === undefined;
+  }
+
   private refresh(): void {
     const bytes = readNamed(this.file);
     if (bytes.equals(this.bytes)) return;

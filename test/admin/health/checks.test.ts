@@ -336,6 +336,11 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning ca-rotation-open: The CA rotation that started on 2026-06-01 12:00 UTC is not finished"],
   ],
   [
+    "revocation-list",
+    cluster([member(1, { metrics: metrics('litecd_revocation_list_unusable{use="peer"} 1') })]),
+    ["critical revocation-list: The revocation list of m1 (--peer-crl-file) cannot be read or is invalid"],
+  ],
+  [
     "clients-cut-off",
     managed([member(1, { metrics: metrics("litecd_clients_cut_off 1") })]),
     ["warning clients-cut-off: Clients of m1 cannot connect, probably since a CA rotation"],

@@ -1,5 +1,5 @@
 /** Tests that `doctor` names the wrong certificate when a member of a litecd or etcd cluster cannot connect to its peers. */
-import { writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
 import { parseScrape } from "../../server/metrics/scrape.js";
@@ -197,6 +197,36 @@ describe("on litecd", () => {
     await vi.waitFor(async () => expect(await doctor(url)).toEqual([expect.stringMatching(finding)]), {
       timeout: 20_000,
     });
+  });
+
+  it("fails /readyz and reports a damaged revocation list, until it is repaired", async () => {
+    const intact = await clients.revocationList([]);
+    const [list, url] = [clients.write("damaged.pem", intact), `http://127.0.0.1:${await freePort()}`];
+    const checks = ["--client-cert-auth", `--trusted-ca-file=${clients.caFile}`];
+    const flags = [...commonFlags(), ...(await peerFlags()), ...checks];
+    await using cluster = await Cluster.create({ program: residentLitecd, size: 2, scheme: "https", flags });
+    const own = [`--client-crl-file=${list}`, `--listen-metrics-urls=${url}`];
+    await Promise.all([cluster.member(1).start(own), cluster.member(2).start()]);
+    const probe = async () => [(await fetch(`${url}/readyz`)).status, (await fetch(`${url}/livez`)).status];
+    expect(await probe()).toEqual([200, 200]);
+    for (const damage of [() => writeFileSync(list, intact.slice(0, 100)), () => rmSync(list)]) {
+      damage();
+      expect(await probe()).toEqual([503, 200]);
+    }
+    const { stdout } = await litectl(["doctor", "-w=json", "--command-timeout=1s", "--endpoints", url]);
+    expect(JSON.parse(stdout)).toMatchObject({ findings: [{ name: "revocation-list", level: "critical" }] });
+    const client = await clients.issue({ commonName: "root" });
+    const tls = [`--cacert=${clients.caFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
+    const refused = await litectl([
+      "doctor",
+      "--command-timeout=2s",
+      ...tls,
+      `--endpoints=https://${cluster.member(2).endpoint}`,
+    ]);
+    expect(refused.stdout).toContain("If --client-crl-file is damaged");
+    writeFileSync(list, intact);
+    expect(await probe()).toEqual([200, 200]);
+    expect(await (await fetch(`${url}/metrics`)).text()).toContain('litecd_revocation_list_unusable{use="client"} 0');
   });
 
   it("exports the expiry of each file, follows a reload, and reports the files that no port presents", async () => {

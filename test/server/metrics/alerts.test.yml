@@ -207,12 +207,15 @@ tests:
           series: 'litecd_peer_certificate_rejected{instance="a", Remote="8", direction="dial", reason="host"}',
           values: "1x5 0x55",
         }
+      - { series: 'litecd_revocation_list_unusable{instance="a", use="client"}', values: "1x60" }
+      - { series: 'litecd_revocation_list_unusable{instance="a", use="peer"}', values: "0x60" }
     promql_expr_test:
       - expr: count by (alertname, instance, use, Remote) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - { labels: '{alertname="LitecdCertificateExpires", instance="b", use="peer"}', value: 1 }
           - { labels: '{alertname="LitecdPeerCertificateRejected", instance="a", Remote="7"}', value: 1 }
+          - { labels: '{alertname="LitecdRevocationListUnusable", instance="a", use="client"}', value: 1 }
           - { labels: '{alertname="LitecdCertificateExpiresSoon", instance="a", use="peer-ca"}', value: 1 }
     alert_rule_test:
       - eval_time: 30m
