@@ -1,12 +1,12 @@
-/** Works out a bucket's address, region and trusted CAs from the URL's options and the `AWS_*` variables. The URL takes precedence. */
+/** Works out a bucket's address, region and trusted CAs from the URL's options, the `AWS_*` variables and the profile, in that order. */
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { decodePem } from "../../base/text/text-encoding.js";
-import { readProfile } from "./credentials/profile.js";
+import { type Profile, readOptionalProfile, readProfile } from "./credentials/profile.js";
 import type { StoreOptions } from "./types.js";
 import { assertRegion, parseEndpoint, type S3Location } from "./url.js";
-import { firstVariable, readVariable } from "./variables.js";
+import { firstVariable } from "./variables.js";
 
 export interface BucketAddress {
   /** The bucket's HTTP URL, without a trailing slash. */
@@ -23,19 +23,18 @@ export interface BucketAddress {
 }
 
 export async function findBucketAddress(location: S3Location, env: StoreOptions["env"]): Promise<BucketAddress> {
-  const first = (fromUrl: string | undefined, ...names: readonly string[]): readonly [string, string] | undefined =>
+  const first = (fromUrl: string | undefined, ...names: readonly string[]): Setting | undefined =>
     fromUrl === undefined ? firstVariable(env, ...names) : [fromUrl, "backup URL"];
-  const [region, regionSource] = first(location.region, "AWS_REGION", "AWS_DEFAULT_REGION") ?? ["us-east-1", ""];
+  const given = first(location.endpoint, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
+  // A profile that is overlooked may have named another server than Amazon's.
+  const profile = await (given === undefined ? readOptionalProfile(env) : readProfile(env, false));
+  const [region, regionSource] = first(location.region, "AWS_REGION", "AWS_DEFAULT_REGION") ??
+    inProfile(profile, "region") ?? ["us-east-1", ""];
   assertRegion(region, regionSource);
-  const custom = first(location.endpoint, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
-  // A service with keys in its variables may have no access to its home directory.
-  const { init, chain } = await readProfile(env, false);
+  const custom = given ?? profileEndpoint(profile, env);
   const isOn = (setting: string): boolean => {
-    const inProfile = [
-      chain[0]?.[`s3.${setting}`] ?? chain[0]?.[setting] ?? "false",
-      `${setting} of profile "${init.profile}"`,
-    ] as const;
-    const [value, source] = firstVariable(env, `AWS_${setting.toUpperCase()}`) ?? inProfile;
+    const [value, source] = firstVariable(env, `AWS_${setting.toUpperCase()}`) ??
+      inProfile(profile, setting) ?? ["false", ""];
     if (/^false$/i.test(value)) return false;
     if (!/^true$/i.test(value)) throw new Error(`invalid ${source}: use true or false`);
     if (custom === undefined) return true;
@@ -61,18 +60,38 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
     region,
     variant,
     proxyEnv: location.usesProxy ? env : {},
-    ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")),
+    ca: await readCaBundle(firstVariable(env, "AWS_CA_BUNDLE") ?? inProfile(profile, "ca_bundle")),
   };
 }
 
-async function readCaBundle(path: string | undefined): Promise<string | undefined> {
-  if (path === undefined) return undefined;
+/** A value, and its source for messages. */
+type Setting = readonly [value: string, source: string];
+
+function inProfile({ init, chain: [settings] }: Profile, name: string): Setting | undefined {
+  const value = settings?.[`s3.${name}`] ?? settings?.[name];
+  return value ? [value, `${name} of profile "${init.profile}"`] : undefined;
+}
+
+function profileEndpoint(profile: Profile, env: StoreOptions["env"]): Setting | undefined {
+  const ignore = "ignore_configured_endpoint_urls";
+  const [ignores] = firstVariable(env, `AWS_${ignore.toUpperCase()}`) ?? inProfile(profile, ignore) ?? [];
+  if (ignores?.toLowerCase() === "true") return undefined;
+  const section = inProfile(profile, "services");
+  if (section !== undefined && profile.services === undefined)
+    throw new Error(`invalid ${section[1]}: the AWS config file has no [services ${section[0]}]`);
+  const url = profile.services?.["s3.endpoint_url"];
+  return url ? [url, `endpoint_url of [services ${section?.[0]}]`] : inProfile(profile, "endpoint_url");
+}
+
+async function readCaBundle(setting: Setting | undefined): Promise<string | undefined> {
+  if (setting === undefined) return undefined;
+  const [path, source] = setting;
   const bytes = await readFile(path).catch((error: unknown) => {
-    throw new Error(`cannot read AWS_CA_BUNDLE ${path}: ${systemErrorMessage(error)}`);
+    throw new Error(`cannot read ${source} ${path}: ${systemErrorMessage(error)}`);
   });
   const text = decodePem(bytes);
   if (!text.includes("-----BEGIN CERTIFICATE-----")) {
-    throw new Error(`invalid AWS_CA_BUNDLE ${path}: it contains no PEM certificate`);
+    throw new Error(`invalid ${source} ${path}: it contains no PEM certificate`);
   }
   return text;
 }

@@ -332,6 +332,20 @@ describe("a profile", () => {
     expect([service.requests.length, metadata.service.requests.length]).toEqual([requests, 0]);
   });
 
+  it("assumes its role in a pod that has a web identity, and is refused if it has another web identity", async () => {
+    const pod = { AWS_ROLE_ARN: `${arn}-pod`, AWS_WEB_IDENTITY_TOKEN_FILE: fileWith("a.b.c") };
+    const inPod = { ...pod, AWS_EC2_METADATA_DISABLED: "true" };
+    const web = `role_arn=${arn}\nweb_identity_token_file=TOKEN_FILE`;
+    const chained = await setUpProfile(`role_arn=${arn}\nsource_profile=pod\n[profile pod]\n${web}`);
+    expect((await credentialsIn({ ...chained.env, ...inPod })).sessionToken).toBe("session-2");
+    const env = { ...(await setUpProfile(web)).env, ...inPod };
+    await expect(findCredentials({ env }, bucket)).rejects.toThrow("name different roles");
+    await expect(findCredentials({ env: { ...env, AWS_PROFILE: "typo" } }, bucket)).rejects.toThrow("no profile");
+    expect((await findCredentials({ env: { ...env, AWS_PROFILE: "base" } }, bucket)).name).toContain(
+      "the web identity",
+    );
+  });
+
   it("assumes a role with the instance's role, only if the address is set", async () => {
     const { env, instance } = await setUpProfile(`role_arn=${arn}\ncredential_source=Ec2InstanceMetadata`);
     await expect(findCredentials({ env }, bucket)).rejects.toThrow("set AWS_EC2_METADATA_SERVICE_ENDPOINT");

@@ -191,6 +191,34 @@ describe("the address of a bucket", () => {
     expect((await find("s3://b", env)).url).toBe("https://b.s3.dualstack.us-east-1.amazonaws.com");
   });
 
+  const minio = "region=local\nendpoint_url=http://minio.test";
+  const withProfile = (settings: string, more: Record<string, string> = {}) => {
+    const env = { HOME: homeWith(""), AWS_PROFILE: "p", AWS_EC2_METADATA_DISABLED: "true", ...more };
+    writeFileSync(join(env.HOME, ".aws/config"), `[profile p]\n${settings}`);
+    return find("s3://b", env);
+  };
+
+  it.each([
+    [minio, {}, "http://minio.test/b", "local"],
+    [minio, { AWS_ENDPOINT_URL: "http://env.test", AWS_DEFAULT_REGION: "env" }, "http://env.test/b", "env"],
+    [minio, { AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: "true" }, "https://b.s3.local.amazonaws.com", "local"],
+    [`${minio}\nservices=s\n[services s]\ns3 =\n  endpoint_url = http://s3.test`, {}, "http://s3.test/b", "local"],
+    [`${minio}\nservices=s\n[services s]\nsts =\n  endpoint_url = http://sts.test`, {}, "http://minio.test/b", "local"],
+  ])("follows the profile %j with %j", async (settings, env, url, region) => {
+    expect(await withProfile(settings, env)).toMatchObject({ url, region });
+  });
+
+  it.each([
+    ["endpoint_url=minio:9000", {}, 'invalid endpoint_url of profile "p"'],
+    ["region=a/b", {}, 'invalid region of profile "p"'],
+    ["services=typo", {}, "has no [services typo]"],
+    ["ca_bundle=/missing", {}, 'cannot read ca_bundle of profile "p"'],
+    [minio, { AWS_PROFILE: "typo" }, 'there is no profile "typo"'],
+    [minio, { AWS_CONFIG_FILE: import.meta.dirname }, "cannot read the S3 config file"],
+  ])("is refused for the profile %j with %j", async (settings, env, message) => {
+    await expect(withProfile(settings, env)).rejects.toThrow(message);
+  });
+
   it("is trusted only with the CA in AWS_CA_BUNDLE", async () => {
     const ca = await TestCa.create("private");
     onTestFinished(() => ca.remove());

@@ -16,6 +16,8 @@ export interface Profile {
   readonly init: { profile: string; filepath: string; configFilepath: string; ignoreCache: true };
   /** The settings of the profile, followed by those of each `source_profile`. Empty if the profile does not exist. */
   readonly chain: readonly Settings[];
+  /** The section that the profile's `services` names, if it exists. */
+  readonly services: Settings | undefined;
 }
 
 /** AWS's parser takes an unreadable file for an empty one, which would select another identity. Such a file is an error if `isStrict`. */
@@ -49,7 +51,20 @@ export async function readProfile(env: StoreOptions["env"], isStrict = true): Pr
   const source = chain.at(-1)?.["source_profile"];
   if (isStrict && source !== undefined && all[source] === undefined)
     throw new Error(`no S3 credentials: the source_profile "${source}" does not exist`);
-  return { init, chain };
+  return { init, chain, services: all[`services.${chain[0]?.["services"]}`] };
+}
+
+/**
+ * Reads the profile for a process that may not need one. Such a service may have no access to its home directory, so the files must be
+ * readable, and the profile must exist, only if AWS_PROFILE names one.
+ */
+export async function readOptionalProfile(env: StoreOptions["env"]): Promise<Profile> {
+  const isNamed = (readVariable(env, "AWS_PROFILE") ?? "default") !== "default";
+  const profile = await readProfile(env, isNamed);
+  if (!isNamed || profile.chain.length > 0) return profile;
+  throw new Error(
+    `invalid AWS_PROFILE: there is no profile "${profile.init.profile}" in the AWS credentials or config file`,
+  );
 }
 
 /** AWS's parser skips a line that it does not understand. */

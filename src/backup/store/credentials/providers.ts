@@ -15,7 +15,7 @@ import { AttemptError } from "../retry.js";
 import type { BucketAddress } from "../s3-address.js";
 import { assertRegion, parseEndpoint } from "../url.js";
 import { firstVariable, readVariable } from "../variables.js";
-import { type Profile, readProfile, type Settings } from "./profile.js";
+import { type Profile, readOptionalProfile, readProfile, type Settings } from "./profile.js";
 import { type Credentials, checkKeys, defaultTimeoutMs, isHeaderValue, type Provider } from "./renewal.js";
 import { guarded, type Handler } from "./transport.js";
 
@@ -78,6 +78,16 @@ function stsConfig(
 async function findWebIdentity(env: Settings, bucket: BucketAddress): Promise<Provider | undefined> {
   const [file, arn] = [firstVariable(env, "AWS_WEB_IDENTITY_TOKEN_FILE"), readVariable(env, "AWS_ROLE_ARN")];
   if (file === undefined && arn === undefined) return undefined;
+  // In an EKS pod, these variables are always set. A profile that assumes a role comes first.
+  const { init, chain } = await readOptionalProfile(env);
+  const { role_arn: profileArn, web_identity_token_file: profileFile } = chain[0] ?? {};
+  if (profileArn !== undefined && profileFile === undefined) return undefined;
+  // The AWS CLI would ignore this profile's role without a word.
+  if (profileArn !== undefined && profileArn !== arn)
+    throw noCredentials(
+      `profile "${init.profile}" and AWS_ROLE_ARN name different roles for a web identity; ` +
+        "set AWS_ROLE_ARN to the one that you want",
+    );
   if (file === undefined) throw noCredentials("AWS_ROLE_ARN needs AWS_WEB_IDENTITY_TOKEN_FILE");
   // MinIO can take the policy from the token instead.
   if (arn === undefined && isAtAws(findSts(env, bucket) ?? bucket.url))
@@ -91,11 +101,12 @@ async function findWebIdentity(env: Settings, bucket: BucketAddress): Promise<Pr
 
 /** Returns undefined if no variable selects a profile, and the default one has only other settings, such as a region. */
 async function findProfile(env: Settings, bucket: BucketAddress): Promise<Provider | undefined> {
-  const { init, chain } = await readProfile(env);
+  const selected = await readProfile(env);
+  const { init, chain } = selected;
   const name = `profile "${init.profile}"`;
   const has = (pattern: RegExp): boolean => Object.keys(chain[0] ?? {}).some((key) => pattern.test(key));
   if (has(/^role_arn$/) || (has(/^(credential_|sso_|login_session)/) && !has(/^aws_access_key_id$/))) {
-    checkRole(env, bucket, { init, chain });
+    checkRole(env, bucket, selected);
     return guarded(name, bucket, async (requestHandler) => {
       const profile = checkRole(env, bucket, await readProfile(env));
       return await fromIni({
@@ -124,7 +135,7 @@ async function findProfile(env: Settings, bucket: BucketAddress): Promise<Provid
     credentials: keysOf(await readProfile(env)),
     lifetimeMs: Number.POSITIVE_INFINITY,
   });
-  return { name, keys: keysOf({ init, chain }), fetch };
+  return { name, keys: keysOf(selected), fetch };
 }
 
 function checkRole(env: Settings, bucket: BucketAddress, profile: Profile): Profile {
