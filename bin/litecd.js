@@ -2,4 +2,4 @@
 require("./node-version.js").requireSupportedNode();
 require("./compile-cache.js").setUpCompileCache(process);
 require("./closed-terminal.js");
-require("./start-litecd.js");
+require("./start.js")("litecd");

@@ -39,9 +39,13 @@ export function loadConfig(): Promise<Config> {
   return Config.load({ root, pjson, userPlugins: false, devPlugins: false, logger: silent });
 }
 
-/** Runs a command line, prints any error, and returns the exit code. */
-export async function runCommandLine(config: Config, words: readonly string[]): Promise<number> {
-  const argv = exactArguments(words);
+/** Runs a command line, prints any error, and returns the exit code. `topic` precedes the words that were typed. */
+export async function runCommandLine(
+  config: Config,
+  words: readonly string[],
+  topic: readonly string[] = [],
+): Promise<number> {
+  const argv = [...topic, ...exactArguments(words)];
   try {
     const { path, words: rest, unknown } = resolveCommand(config, argv);
     const id = path.join(":");

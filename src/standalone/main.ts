@@ -2,7 +2,7 @@
 import { basename } from "node:path";
 
 // Import dynamically, so that neither program slows down the other's startup.
-if (/ctl/i.test(basename(process.argv0))) {
+if (/ctl|^etcdutl/i.test(basename(process.argv0))) {
   void import("../cli/main.js");
 } else {
   const program = { command: process.execPath, args: [] };
