@@ -69,7 +69,9 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
   const work = async (): Promise<EncodedRead | undefined> => {
     if (context.signal.aborted) throw abortError(context.signal);
     const startedMs = clock.monotonicMs();
-    const outcome = await new Promise<ReadOutcome | undefined>((resolve) => readOnWorker(read, caller, resolve));
+    const outcome = await new Promise<ReadOutcome | undefined>((resolve) =>
+      readOnWorker(read, caller, resolve, context.signal),
+    );
     if (outcome === undefined) return undefined;
     const result = outcome.kind === "read" ? outcome.result : undefined;
     const durationMs = clock.monotonicMs() - startedMs;
@@ -77,7 +79,8 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
     if (read.kind === "txn") onRead?.({ ...read, result }, durationMs);
     else if (read.kind === "range" || read.kind === "chunk")
       onRead?.({ kind: "range", request: read.request, result }, durationMs);
-    if (outcome.kind === "refused") throw new WireError(outcome.status);
+    if (outcome.kind === "refused")
+      throw context.signal.aborted ? abortError(context.signal) : new WireError(outcome.status);
     return result;
   };
   return workerMutex.run(work, context.signal, callerOwner(context, caller));

@@ -244,7 +244,13 @@ export type RangeOnWorker = (
   done: (result: WorkerRangeResult) => void,
 ) => boolean;
 
-export type ReadOnWorker = (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void) => void;
+/** `signal` ends a sort or compare of values early. */
+export type ReadOnWorker = (
+  read: WholeRead,
+  caller: Caller,
+  done: (outcome: ReadOutcome | undefined) => void,
+  signal?: AbortSignal,
+) => void;
 
 export interface RangeResult {
   readonly kvs: readonly KeyValue[];

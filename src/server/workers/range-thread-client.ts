@@ -1,6 +1,7 @@
 /** The main thread's client for the range thread, the worker thread that runs long reads. */
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { onAbort } from "../../base/async/abort.js";
 import type { Caller } from "../state/auth/auth-types.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
@@ -51,10 +52,18 @@ export class RangeThreadClient {
    * Runs a read to completion on the range thread. `inFlightMax` does not apply, because each gRPC service sends only one such read at a
    * time.
    */
-  readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
+  readWhole(
+    read: WholeRead,
+    caller: Caller,
+    done: (outcome: ReadOutcome | undefined) => void,
+    signal?: AbortSignal,
+  ): void {
     if (this.closed) return done(undefined);
+    const cancelled = new Int32Array(new SharedArrayBuffer(4));
+    const stopListening = signal && onAbort(signal, () => Atomics.store(cancelled, 0, 1));
     this.wholeReads += 1;
-    this.options.owner.attach(this.options.thread).call("readWhole", { read, caller }, (outcome) => {
+    this.options.owner.attach(this.options.thread).call("readWhole", { read, caller, cancelled }, (outcome) => {
+      stopListening?.();
       this.wholeReads -= 1;
       this.options.onRead();
       done(outcome);

@@ -4,7 +4,7 @@
  */
 
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { WireError } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth/auth-types.js";
 import { openStateReader, type StateReaderHandle, type StateReaderOptions } from "../state/file/open-reader.js";
 import { addNewTables, type RecentMemory } from "../state/index/memory.js";
@@ -25,12 +25,19 @@ const revisionsBehindMax = 1000;
 
 let handle: StateReaderHandle | undefined;
 let memory: RecentMemory | undefined;
+/** Shared with the main thread, which sets it to 1 when the client of the current read has left. */
+let cancelled: Int32Array | undefined;
+
+function onProgress(): void {
+  if (cancelled !== undefined && Atomics.load(cancelled, 0) === 1) throw new WireError(status.Canceled);
+}
 
 /** Opens the state file, or switches to its replacement. */
 function open({ dir, file, recent }: Pick<StateReaderOptions, "dir" | "file" | "recent">): void {
   memory ??= recent;
   // Because `afterIteration` does nothing, a read transaction stays open until `invalidate` is called.
-  if (handle === undefined) handle = openStateReader({ dir, file, recent, afterIteration: () => undefined });
+  if (handle === undefined)
+    handle = openStateReader({ dir, file, recent, onProgress, afterIteration: () => undefined });
   else handle.switchFile(file);
   handle.invalidate("no auth");
 }
@@ -71,7 +78,9 @@ function read({ request, continuation }: SliceRequest): Transferred<WorkerRangeR
 function readWhole(whole: {
   readonly read: WholeRead;
   readonly caller: Caller;
+  readonly cancelled: Int32Array;
 }): ReadOutcome | Transferred<ReadOutcome> {
+  ({ cancelled } = whole);
   const state = opened(handle);
   state.invalidate("no auth");
   try {

@@ -15,7 +15,7 @@ import { LocalReader } from "../reader.js";
 import type { Alarm, RangeOnWorker, ReadOnWorker, StateReader, StateSize } from "../types.js";
 import { databaseSize, openReadOnly, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
 
-export interface StateReaderOptions {
+export interface StateReaderOptions extends Pick<StateSource, "onProgress"> {
   readonly dir: string;
   /** File name inside `dir`. {@link openState} must already have created the file and its schema. */
   readonly file: string;
@@ -172,6 +172,7 @@ const mappedBytesMax = 2 ** 30;
  * reset.
  */
 class ReadStore implements StateSource {
+  readonly onProgress: StateSource["onProgress"];
   readonly #options: ReadStoreOptions;
   #database: Database;
   #snapshot: SnapshotTables;
@@ -185,6 +186,7 @@ class ReadStore implements StateSource {
   /** Throws StorageRefused (`unsupportedVersion`) and StorageFailure. */
   constructor(options: ReadStoreOptions) {
     this.#options = options;
+    this.onProgress = options.onProgress;
     this.#database = openDatabase(options, options.file);
     this.#snapshot = new SnapshotTables(this.#database, options.recent);
   }

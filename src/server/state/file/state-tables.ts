@@ -52,6 +52,8 @@ export interface StateSource {
   /** Runs reads. Nested calls are part of the outer read. */
   read<T>(work: () => T): T;
   size(): StateSize;
+  /** Called for each value that a read sorts or compares. Throws to end the read. */
+  readonly onProgress?: (() => void) | undefined;
 }
 
 export function openTables(database: Database): StateTables {

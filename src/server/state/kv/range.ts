@@ -20,7 +20,7 @@ import type { Interval, KeyOnly } from "./range-scan.js";
 import { ResponseBudget } from "./response-budget.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
 import type { Filter, Scan, ScanOrder } from "./scan-sql.js";
-import { valueComparator } from "./value-order.js";
+import { sortByValue, type ValueSort } from "./value-order.js";
 
 /** The range of revisions that can be read: from `compactRevision` (-1 if the store was never compacted) to the latest `revision`. */
 export interface ReadableRevisions {
@@ -179,14 +179,19 @@ interface PairSource {
   readonly sorts: boolean;
   /** Whether `fetch` applies the revision filters. */
   readonly filters: boolean;
-  /** Whether a budget limits the original size of the pairs that `fetch` returns. */
-  readonly isBounded: boolean;
+  readonly valueSort: Omit<ValueSort, "sign">;
   /** Returns at most `limit` encoded pairs in key order. Ends with the pair that reaches `bytesMax`. */
   chunk(limit: number, bytesMax: number): Chunk;
   count(): number;
 }
 
-function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
+/** A budget limits the original size of the pairs, so the sort may then retain them all. */
+function valueSort({ onProgress }: StateSource, budget: ResponseBudget): PairSource["valueSort"] {
+  return { onProgress, retainedBytesMax: budget === unlimited ? undefined : Infinity };
+}
+
+function latestSource(store: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
+  const { scanner } = store.tables;
   const interval = toKeyInterval(request);
   const filter = toFilter(request);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
@@ -198,7 +203,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
   return {
     sorts: true,
     filters: true,
-    isBounded: budget !== unlimited,
+    valueSort: valueSort(store, budget),
     fetch: (order, rowsMax) => {
       const scan = budget.bound({ interval, order, filter, rowsMax });
       return budget.charge(values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly));
@@ -214,14 +219,15 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
   };
 }
 
-function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
+function pastSource(store: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
+  const { scanner } = store.tables;
   const interval: Interval = toKeyInterval(request);
   const bound = revisionId(Number(request.revision) + 1, 0);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
   return {
     sorts: false,
     filters: false,
-    isBounded: budget !== unlimited,
+    valueSort: valueSort(store, budget),
     fetch: (order, rowsMax) => {
       const scan = budget.bound({ interval, order, filter: undefined, rowsMax });
       // Values count even if they are dropped, because the scan has counted them.
@@ -246,7 +252,7 @@ function select(
   const plan = planQuery(request, source, limit);
   let kvs = source.fetch(plan.order, plan.rowsMax);
   if (plan.filter !== undefined) kvs = applyFilter(kvs, plan.filter);
-  if (plan.compare !== undefined) kvs = kvs.toSorted(plan.compare);
+  if (plan.sort !== undefined) kvs = plan.sort(kvs);
   const dropsValue = request.keysOnly && request.sortTarget === RangeRequest_SortTarget.VALUE;
   if (dropsValue) kvs = kvs.map(fromKeyOnly);
   return { kvs, filtered: filter !== undefined };
@@ -257,7 +263,7 @@ interface Plan {
   readonly order: ScanOrder;
   readonly rowsMax: number;
   readonly filter: Filter | undefined;
-  readonly compare: ((a: KeyValue, b: KeyValue) => number) | undefined;
+  readonly sort: ((kvs: readonly KeyValue[]) => readonly KeyValue[]) | undefined;
 }
 
 function planQuery(request: RangeRequest, source: PairSource, limit: number): Plan {
@@ -267,7 +273,7 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
   const descending = sortOrder === RangeRequest_SortOrder.DESCEND;
   if (sortTarget === RangeRequest_SortTarget.KEY) {
     const rowsMax = filter === undefined ? fetchLimit : -1;
-    return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, compare: undefined };
+    return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, sort: undefined };
   }
   // If the request has a sort target but sort order NONE, etcd applies the limit before sorting. litecd does the same, because clients can
   // observe the difference.
@@ -278,11 +284,11 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
       order: `${column}${descending ? "Descending" : "Ascending"}`,
       rowsMax: fetchLimit,
       filter,
-      compare: undefined,
+      sort: undefined,
     };
   }
-  const compare = comparator(sortTarget, descending ? -1 : 1, source);
-  return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, compare };
+  const sort: Plan["sort"] = (kvs) => sorted(kvs, sortTarget, { ...source.valueSort, sign: descending ? -1 : 1 });
+  return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, sort };
 }
 
 /**
@@ -304,24 +310,19 @@ function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "versio
 }
 
 /** Ties stay in key order, because the sort is stable and its input is in key order. */
-function comparator(
-  target: RangeRequest_SortTarget,
-  sign: 1 | -1,
-  { isBounded }: PairSource,
-): (a: KeyValue, b: KeyValue) => number {
+function sorted(kvs: readonly KeyValue[], target: RangeRequest_SortTarget, sort: ValueSort): readonly KeyValue[] {
+  const { sign } = sort;
   switch (target) {
     case RangeRequest_SortTarget.CREATE:
-      return (a, b) => sign * Number(a.createRevision - b.createRevision);
+      return kvs.toSorted((a, b) => sign * Number(a.createRevision - b.createRevision));
     case RangeRequest_SortTarget.MOD:
-      return (a, b) => sign * Number(a.modRevision - b.modRevision);
+      return kvs.toSorted((a, b) => sign * Number(a.modRevision - b.modRevision));
     case RangeRequest_SortTarget.VERSION:
-      return (a, b) => sign * Number(a.version - b.version);
-    case RangeRequest_SortTarget.VALUE: {
-      const compare = valueComparator(isBounded ? Number.POSITIVE_INFINITY : undefined);
-      return (a, b) => sign * compare(a, b);
-    }
+      return kvs.toSorted((a, b) => sign * Number(a.version - b.version));
+    case RangeRequest_SortTarget.VALUE:
+      return sortByValue(kvs, sort);
     case RangeRequest_SortTarget.KEY:
-      return (a, b) => sign * Buffer.compare(a.key, b.key);
+      return kvs.toSorted((a, b) => sign * Buffer.compare(a.key, b.key));
   }
 }
 

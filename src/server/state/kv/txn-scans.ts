@@ -17,7 +17,10 @@ import { contains, toKeyInterval } from "./range.js";
 import type { Scanner } from "./range-scan.js";
 import { revisionId } from "./revision-table.js";
 
-/** A transaction within these numbers is never measured, because its cost is at most a few times that of one command on the same keys. */
+/**
+ * A transaction within these numbers is not measured, because its cost is at most a few times that of one command on the same keys. A range
+ * compare of values always is: it inflates them, and the quota does not bound their original size.
+ */
 const unmeasured = { comparesAndDeletes: 4, reads: 4, values: 128, rewrites: 16 } as const;
 
 export interface ScanLimits {
@@ -139,6 +142,7 @@ export function hasManyScans(request: TxnRequest): boolean {
     compares.length + deletes.length > unmeasured.comparesAndDeletes ||
     Math.max(reads.length, pastReads.length) > unmeasured.reads ||
     values.length > unmeasured.values ||
+    values.some(({ rangeEnd }) => rangeEnd.length > 0) ||
     rewrites.length > unmeasured.rewrites
   );
 }

@@ -214,6 +214,7 @@ function evaluateCompares(store: StateSource, compares: SameRange): boolean {
   const loadsValues = compares.some(({ target }) => target === Compare_CompareTarget.VALUE);
   let isEmpty = true;
   for (const pair of (loadsValues ? livePairs : withoutValues)(store, toKeyInterval(compares[0]))) {
+    store.onProgress?.();
     for (const compare of compares) if (!matches(compare, pair)) return false;
     isEmpty = false;
   }

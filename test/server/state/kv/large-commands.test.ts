@@ -215,7 +215,7 @@ const isMeasured = (request: Parameters<typeof txn>[0]) => hasManyScans(txn(requ
 
 it("measures a transaction only if it has many scans or rewrites", () => {
   expect([ranges(4), values(128), reads(4), rewrites(16)].map(isMeasured)).not.toContain(true);
-  expect([ranges(5), values(129), reads(5), rewrites(17)].map(isMeasured)).not.toContain(false);
+  expect([ranges(5), values(129), reads(5), rewrites(17), valueRanges(1)].map(isMeasured)).not.toContain(false);
 });
 
 it("estimates the cost of every kind of scan and rewrite", () => {
