@@ -1,6 +1,6 @@
 /**
- * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
- * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
+ * Verifies this member's stored data in the background. Corruption is fatal to the member, except in derived figures. All steps but the last
+ * of the state are small. The pause after a step is proportional to its duration, so the scrubber slows down when the machine is busy.
  */
 import { timerMsMax } from "../../base/async/timers.js";
 import { pace } from "../../base/files/pacing.js";
@@ -59,6 +59,10 @@ export class Scrubber {
   private checkState(): void {
     this.isScrubbing = true;
     this.options.state.check(pace.scrub.stepRows, (step) => {
+      if (step.repairs !== undefined)
+        this.options.logger.warn(
+          "repaired derived figures in the state file; keys and values are intact, but check the disk",
+        );
       this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
     });
   }

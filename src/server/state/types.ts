@@ -252,6 +252,15 @@ export type ReadOnWorker = (
   signal?: AbortSignal,
 ) => void;
 
+/** See checks/derived-figures.ts. */
+export interface Repairs {
+  /** The ids of the changes with a wrong `size`. */
+  readonly sizes?: readonly bigint[];
+  /** The amount to add to `saved_bytes`. It stays right if the file is written before the repair. */
+  readonly savedBytes?: number;
+  readonly dictionary?: boolean;
+}
+
 export interface RangeResult {
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
@@ -447,8 +456,10 @@ export interface State {
    * all). Returns false when nothing is left to do.
    */
   compactStep(rowsMax?: number, probe?: StateProbe, upTo?: number): boolean;
-  /** Runs the integrity self-check on up to `rowsMax` more rows. Throws a StorageFailure (`corrupt`) if the check fails. */
+  /** Runs the integrity self-check on up to `rowsMax` more rows, and makes its repairs. Throws a StorageFailure (`corrupt`) if it fails. */
   check(rowsMax: number): CheckStep;
+  /** Makes the repairs that the self-check of another connection has returned. */
+  repair(repairs: Repairs): void;
   /** Checkpoints the WAL. Does a bounded amount of work; called when the member is idle. */
   checkpoint(part: CheckpointPart): void;
   /** Writes a consistent copy without free pages to `path`, which must not exist. The copy is durable on return. */

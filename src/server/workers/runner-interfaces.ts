@@ -8,8 +8,8 @@
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry } from "../raft/types.js";
 import type { LogBatch, LogRead } from "../raft-log/types.js";
-import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/storage-errors.js";
+import type { StateCheckStep } from "../state/checks/self-check.js";
 import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/file/inspect-state-file.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
@@ -142,7 +142,7 @@ export interface MergeProgress {
   readonly durationMs: number;
 }
 
-export interface TimedCheck extends CheckStep {
+export interface TimedCheck extends StateCheckStep {
   readonly durationMs: number;
 }
 

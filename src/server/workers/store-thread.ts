@@ -12,7 +12,7 @@ import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/file/open-state.js";
 import type { RecentMemory } from "../state/index/memory.js";
-import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
+import type { CheckpointPart, HeldReadPoint, ReadPointInfo, Repairs, State } from "../state/types.js";
 import { type PackedApplied, packApplied, packEntries, transferList, unpackEntries } from "./packed-batches.js";
 import {
   type CompactedStep,
@@ -176,6 +176,7 @@ const handlers = {
     }),
   mergeStep: (keysMax: number): Promise<Written<MergeProgress>> =>
     enqueueStateWork(() => written(timedMerge(nowMs, opened(state), keysMax))),
+  repair: (repairs: Repairs): Promise<Written<void>> => enqueueStateWork(() => written(opened(state).repair(repairs))),
   makeDurable: (): Promise<number> => enqueueStateWork(() => opened(state).makeDurable()),
   checkpoint: (part: CheckpointPart): Promise<void> => enqueueStateWork(() => opened(state).checkpoint(part)),
   /** Opens a read point, a read transaction that holds one view of the state. */

@@ -253,7 +253,10 @@ class ThreadedState implements StateRunner {
   }
 
   check(rowsMax: number, done: (step: TimedCheck) => void): void {
-    this.owner.attach(this.threads.helper).call("check", rowsMax, done);
+    this.owner.attach(this.threads.helper).call("check", rowsMax, (step) => {
+      if (step.repairs === undefined) return done(step);
+      this.threads.store.call("repair", step.repairs, (written) => done(this.wrote({ ...written, result: step })));
+    });
   }
 
   checkpoint(): void {

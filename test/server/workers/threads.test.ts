@@ -3,6 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -14,12 +15,17 @@ import { anonymousCaller, type Caller } from "../../../src/server/state/auth/aut
 import type { StateFileCheck } from "../../../src/server/state/file/inspect-state-file.js";
 import { StateStore } from "../../../src/server/state/file/state-file-connection.js";
 import type { Applied, ChunkPosition, ReadOutcome, WorkerRangeResult } from "../../../src/server/state/types.js";
-import type { AppliedBatch, HashOutcome, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
+import type {
+  AppliedBatch,
+  HashOutcome,
+  StateSummary,
+  TimedCheck,
+} from "../../../src/server/workers/runner-interfaces.js";
 import { ThreadLink } from "../../../src/server/workers/thread-link.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
 import { fc } from "../../support/fast-check.js";
 import { command as anyCommand } from "../state/command-arbitraries.js";
-import { op, range, text, txn } from "../state/state-fixture.js";
+import { compare, op, range, text, txn } from "../state/state-fixture.js";
 import {
   append,
   appendAndApply,
@@ -567,6 +573,37 @@ describe("threads", () => {
     expect(sorted).toMatchObject({ count: 50, more: true, modified: [51n, 50n] });
     await appendAndApply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
     expect(await readWhole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
+    expect(fatal).toEqual([]);
+  });
+
+  it("end a sort or compare of values whose client has left", async () => {
+    const durable = await start({ mode: "threaded" });
+    await appendAndApply(durable, puts(2, 50));
+    const values = compare("k", { rangeEnd: Buffer.from("l"), target: 3 });
+    for (const read of [
+      { kind: "range", request: range("k", "l", { sortTarget: 4 }) },
+      { kind: "txn", request: txn({ compare: [values] }) },
+    ] as const) {
+      const run = (signal: AbortSignal) =>
+        report((done) => durable.state.reader.readOnWorker?.(read, anonymousCaller, done, signal));
+      expect(await run(AbortSignal.abort())).toEqual({ kind: "refused", status: status.Canceled });
+      expect(await run(new AbortController().signal)).toMatchObject({ kind: "read" });
+    }
+    expect(fatal).toEqual([]);
+  });
+
+  it("repair what the scrubber finds on the helper thread", async () => {
+    const durable = await start({ mode: "threaded" });
+    await appendAndApply(durable, puts(2, 50));
+    await report((done) => durable.state.makeDurable(done));
+    const database = new BetterSqlite3(join(directory.dir, durable.state.file));
+    database.exec("UPDATE rev SET size = 7; DELETE FROM dictionary");
+    const check = () => report<TimedCheck>((done) => durable.state.check(20, done));
+    while (!(await check()).done);
+    expect(database.prepare("SELECT count(size), (SELECT count(*) FROM dictionary) FROM rev").raw().get()).toEqual([
+      0, 1,
+    ]);
+    database.close();
     expect(fatal).toEqual([]);
   });
 

@@ -235,6 +235,7 @@ function instrumentState(member: SimMember, state: State): State {
       return more;
     },
     check: (rowsMax) => state.check(rowsMax),
+    repair: (repairs) => state.repair(repairs),
     checkpoint: (part) => state.checkpoint(part),
     exportTo: (path) => {
       state.exportTo(path);

@@ -25,11 +25,14 @@ export function assertConsistent(condition: boolean, problem: () => string): voi
   if (!condition) throw new Inconsistent(problem());
 }
 
-/** Checks the whole file. Throws {@link Inconsistent}, and StorageFailure `corrupt` for a row with a wrong checksum. */
-export function checkConsistency(database: Database): void {
+/**
+ * Checks the whole file, except for what derived-figures.ts repairs. A caller that has inflated the values itself passes `decodeStored`.
+ * Returns the amount by which `saved_bytes` is too low. Throws {@link Inconsistent}, and StorageFailure `corrupt` for a damaged row.
+ */
+export function checkConsistency(database: Database, decode: typeof decodePair = decodePair): number {
   const snapshot = new SnapshotTables(database, undefined);
   const { tables } = snapshot;
-  snapshot.atLastCommit(() => {
+  return snapshot.atLastCommit(() => {
     // Unlike quick_check, this also compares each index with its table.
     const [verdict] = database.rawStatement<[], [string]>("PRAGMA integrity_check(1)").get() ?? [];
     assertConsistent(verdict === "ok", () => "its pages or indexes are corrupt");
@@ -39,12 +42,10 @@ export function checkConsistency(database: Database): void {
     checkCounters(tables, bounds);
     checkSmallTables(tables, bounds);
     const balance = new ReferenceBalance();
-    checkChanges(tables, bounds, balance);
-    // No checksum covers the column `size`.
-    const [sizes] = database.rawStatement<[], [number]>("SELECT total(size - octet_length(kv)) FROM rev").get() ?? [];
-    assertConsistent(sizes === (tables.meta.number("saved_bytes") ?? 0), () => "the sizes of its values are wrong");
+    const savedBytes = checkChanges(tables, bounds, balance, decode);
     checkKeys(database, tables, bounds, balance);
     assertConsistent(balance.isZero(), () => describeImbalance(database));
+    return savedBytes - (tables.meta.number("saved_bytes") ?? 0);
   });
 }
 
@@ -137,7 +138,13 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
 }
 
-function checkChanges({ revisions, meta }: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
+/** Returns the bytes that compression saves. */
+function checkChanges(
+  { revisions }: StateTables,
+  bounds: HistoryBounds,
+  balance: ReferenceBalance,
+  decode: typeof decodePair,
+): number {
   let preceding = bounds.contiguousFrom - 1n;
   let savedBytes = 0;
   // A damaged id can be negative.
@@ -146,7 +153,7 @@ function checkChanges({ revisions, meta }: StateTables, bounds: HistoryBounds, b
       assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
       preceding = id;
     }
-    const { key, version } = decodePair(kv);
+    const { key, version } = decode(kv);
     savedBytes += plainPairBytes(kv) - kv.length;
     const keyHash = crc32(key);
     balance.add(keyHash, id, 1);
@@ -155,7 +162,7 @@ function checkChanges({ revisions, meta }: StateTables, bounds: HistoryBounds, b
       mustKeepPrevious(bounds, { id, previous, version }) || (id >= bounds.sweptUntil && revisions.has(previous));
     if (isStored) balance.add(keyHash, previous, -1);
   }
-  assertConsistent(savedBytes === (meta.number("saved_bytes") ?? 0), () => "its count of compressed bytes is wrong");
+  return savedBytes;
 }
 
 /**

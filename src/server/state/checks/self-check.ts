@@ -9,16 +9,20 @@
  *
  * Small tables are read in full. SQLite checks their pages first, because a damaged page pointer could hide a row that has a valid
  * checksum.
+ *
+ * A pass also inflates every value, and ends with the check that a restore runs, so a member that passes gives snapshots that restore.
  */
 import type { KeyRow } from "../../sqlite/checksum.js";
 import type { CheckStep } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { KeyRef } from "../index/key-table.js";
-import { decodeKey, decodeStored } from "../kv/key-value-codec.js";
+import { decodeKey, decodePair, decodeStored } from "../kv/key-value-codec.js";
 import { follows, revisionOf, type StoredRevision } from "../kv/revision-table.js";
+import type { Repairs } from "../types.js";
 import {
   assertConsistent,
+  checkConsistency,
   checkCounters,
   checkLease,
   checkNewestChange,
@@ -27,6 +31,7 @@ import {
   mustKeepPrevious,
   readBounds,
 } from "./consistency.js";
+import { hasDictionary } from "./derived-figures.js";
 
 /** Limits of the check at startup. At these limits, checking the pages takes about 40 ms and checking the rows about 20 ms. */
 const checkedAtOpenBytesMax = 64 * 1024 * 1024;
@@ -41,7 +46,7 @@ export function checkSmallState(store: StateStore): void {
   reportInconsistency(store, () => store.read(() => checkCounters(store.tables, readBounds(store.tables))));
   if (store.size().allocatedBytes > checkedAtOpenBytesMax) return;
   assertIntact(store.quickCheck(), `the pages of ${store.file} are inconsistent`);
-  const check = new SelfCheck(store);
+  const check = new SelfCheck(store, "quick");
   store.read(() => {
     for (let rows = 0, done = false; !done && rows < checkedAtOpenRowsMax; ) {
       const step = check.step(checkedAtOpenRowsMax - rows);
@@ -54,26 +59,33 @@ export function checkSmallState(store: StateStore): void {
 /** Approximate size of a row that holds no key-value pair. The size is used to throttle the check. */
 const keyRowBytes = 64;
 
-type Phase = "tables" | "timestamps" | "spans" | "keys" | "changes";
+type Phase = "tables" | "timestamps" | "spans" | "keys" | "changes" | "whole";
+
+export interface StateCheckStep extends CheckStep {
+  readonly repairs?: Repairs | undefined;
+}
 
 /** Checks the current state file in repeated passes, one step at a time. The file may be modified between steps. */
 export class SelfCheck {
   readonly #source: StateStore;
+  readonly #isFull: boolean;
   #phase: Phase = "tables";
   #timestampCursor = 0;
   #key: Uint8Array = new Uint8Array(0);
   #change = 0n;
 
-  constructor(source: StateStore) {
+  /** A `quick` pass inflates nothing, and omits the check of the whole file. */
+  constructor(source: StateStore, depth: "quick" | "full" = "full") {
     this.#source = source;
+    this.#isFull = depth === "full";
   }
 
   /** Checks up to `rowsMax` more rows. Must be called inside a read transaction. Throws StorageFailure `corrupt`. */
-  step(rowsMax: number): CheckStep {
+  step(rowsMax: number): StateCheckStep {
     return reportInconsistency(this.#source, () => this.#step(rowsMax, readBounds(this.#source.tables)));
   }
 
-  #step(rowsMax: number, bounds: HistoryBounds): CheckStep {
+  #step(rowsMax: number, bounds: HistoryBounds): StateCheckStep {
     switch (this.#phase) {
       case "tables":
         this.#phase = "timestamps";
@@ -85,6 +97,9 @@ export class SelfCheck {
         return { ...this.#keys(rowsMax, bounds), done: false };
       case "changes":
         return this.#changes(rowsMax, bounds);
+      case "whole":
+        this.restart();
+        return { rows: 0, bytes: 0, done: true, repairs: this.#isFull ? this.#whole() : undefined };
     }
   }
 
@@ -142,8 +157,9 @@ export class SelfCheck {
     return checkNewestChange(this.#source.tables, row).kv.length;
   }
 
-  #changes(rowsMax: number, bounds: HistoryBounds): CheckStep {
-    const rows = this.#source.tables.revisions.after(this.#change, rowsMax);
+  #changes(rowsMax: number, bounds: HistoryBounds): StateCheckStep {
+    const { revisions } = this.#source.tables;
+    const rows = revisions.after(this.#change, rowsMax);
     let bytes = 0;
     for (const row of rows) {
       const preceding = this.#change < bounds.contiguousFrom ? bounds.contiguousFrom - 1n : this.#change;
@@ -152,15 +168,23 @@ export class SelfCheck {
       bytes += row.kv.length + this.#checkLinks(row, bounds);
       this.#change = row.id;
     }
-    const done = rows.length < rowsMax;
-    if (done) this.restart();
-    return { rows: rows.length, bytes, done };
+    if (rows.length < rowsMax) this.#phase = "whole";
+    const sizes = rows.filter((row) => this.#isFull && !revisions.hasRightSize(row)).map(({ id }) => id);
+    return { rows: rows.length, bytes, done: false, repairs: sizes.length > 0 ? { sizes } : undefined };
+  }
+
+  /** The check of a restore begins its own read transaction. The earlier steps have inflated the values. */
+  #whole(): Repairs | undefined {
+    const { database } = this.#source;
+    database.releaseSnapshot();
+    const [savedBytes, dictionary] = [checkConsistency(database, decodeStored), !hasDictionary(database)];
+    return savedBytes !== 0 || dictionary ? { savedBytes, dictionary } : undefined;
   }
 
   /** Checks a change against its key's row and against the key's previous change. Returns the size of the previous change in bytes. */
   #checkLinks({ id, previous, kv }: StoredRevision, bounds: HistoryBounds): number {
     const { keys, revisions } = this.#source.tables;
-    const { key, version } = decodeStored(kv);
+    const { key, version } = (this.#isFull ? decodePair : decodeStored)(kv);
     const change = (): string => `a change at revision ${revisionOf(id)}`;
     assertConsistent(
       (keys.get(key)?.id ?? 0n) >= id,

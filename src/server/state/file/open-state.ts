@@ -5,12 +5,12 @@ import type { Entry } from "../../raft/types.js";
 import type { InitialState, LogStore } from "../../raft-log/types.js";
 import type { Throttle } from "../../sqlite/copy-rows.js";
 import { createDirectory, nextStateFile, removeDatabase } from "../../sqlite/data-directory-files.js";
-import type { CheckStep } from "../../sqlite/database.js";
 import { isDiskFull, noSpaceForCopy, StorageRefused } from "../../sqlite/storage-errors.js";
 import { Alarms } from "../alarms.js";
 import { Auth } from "../auth/auth-store.js";
+import { repair } from "../checks/derived-figures.js";
 import { StateHash } from "../checks/hash.js";
-import { checkSmallState, SelfCheck } from "../checks/self-check.js";
+import { checkSmallState, SelfCheck, type StateCheckStep } from "../checks/self-check.js";
 import { Counters } from "../counters.js";
 import { privateRecentMemory } from "../index/memory.js";
 import { compactStep } from "../kv/compaction-step.js";
@@ -25,6 +25,7 @@ import type {
   CopyPace,
   HeldReadPoint,
   Member,
+  Repairs,
   State,
   StateCopy,
   StateProbe,
@@ -211,9 +212,15 @@ class SqliteState implements State {
     return more;
   }
 
-  check(rowsMax: number): CheckStep {
+  check(rowsMax: number): StateCheckStep {
     this.commit();
-    return this.#store.read(() => this.#selfCheck.step(rowsMax));
+    const step = this.#store.read(() => this.#selfCheck.step(rowsMax));
+    if (step.repairs !== undefined) this.repair(step.repairs);
+    return step;
+  }
+
+  repair(repairs: Repairs): void {
+    repair(this.#store, repairs);
   }
 
   checkpoint(part: CheckpointPart): void {

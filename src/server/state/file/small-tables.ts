@@ -77,7 +77,12 @@ export class MetaTable {
   /** Verifies the checksums of all rows. Lookups alone would miss a row whose key is damaged. Throws StorageFailure `corrupt`. */
   verify(): void {
     this.#check.assertPages();
-    for (const { k, v, crc } of this.#all.all()) this.#check.assert(crc, [k, v]);
+    for (const { k, v, crc } of this.#all.all()) this.#assert(k, v, crc);
+  }
+
+  #assert(key: string, value: MetaRow["v"], crc: number | null): void {
+    // The scrubber computes this figure again.
+    if (key !== "saved_bytes") this.#check.assert(crc, [key, value]);
   }
 
   number(key: MetaNumber): number | undefined {
@@ -125,7 +130,7 @@ export class MetaTable {
   #value(key: string): MetaRow["v"] | undefined {
     const row = this.#get.get(key);
     if (row === undefined) return undefined;
-    this.#check.assert(row.crc, [key, row.v]);
+    this.#assert(key, row.v, row.crc);
     return row.v;
   }
 

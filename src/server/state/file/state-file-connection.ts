@@ -212,6 +212,11 @@ export class StateStore implements StateSource {
     return this.#database.quickCheck();
   }
 
+  /** For checks and repairs that need SQL of their own. */
+  get database(): Database {
+    return this.#database;
+  }
+
   /** Whether the structure of all small tables is intact. */
   quickCheckSmallTables(): boolean {
     return smallTables.every((table) => this.#database.quickCheckTable(table));

@@ -128,6 +128,7 @@ export class RevisionTable {
   readonly #tombstones: Statement<[bigint, bigint], RevisionRow>;
   readonly #dropTombstones: Statement<[bigint, bigint]>;
   readonly #run: Statement<[bigint, bigint, number], RevisionRow>;
+  readonly #hasSize: Statement<[bigint, number | null], [bigint]>;
   readonly #has: Statement<[bigint], [bigint]>;
   readonly #atOffset: Statement<[bigint, number], [bigint]>;
   readonly #countFrom: Statement<[bigint], [bigint]>;
@@ -151,6 +152,7 @@ export class RevisionTable {
     this.#tombstones = database.rawStatement(revisionSql.tombstones);
     this.#dropTombstones = database.statement(revisionSql.dropTombstones);
     this.#run = database.rawStatement(`${revisionSql.since} LIMIT +?`);
+    this.#hasSize = database.rawStatement("SELECT 1 FROM rev WHERE id = ? AND size IS ?");
     this.#has = database.rawStatement("SELECT 1 FROM rev WHERE id = ?");
     this.#atOffset = database.rawStatement("SELECT 1 FROM rev WHERE id >= ? LIMIT 1 OFFSET +?");
     this.#countFrom = database.rawStatement("SELECT count(*) FROM rev WHERE id >= ?");
@@ -245,6 +247,11 @@ export class RevisionTable {
 
   has(id: bigint): boolean {
     return this.#has.get(id) !== undefined;
+  }
+
+  /** No checksum covers the column `size`. */
+  hasRightSize({ id, kv }: StoredRevision): boolean {
+    return this.#hasSize.get(id, sizeColumn(kv)) !== undefined;
   }
 
   /** Whether more than `count` changes are stored at or after `id`. */
