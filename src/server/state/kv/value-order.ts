@@ -39,9 +39,10 @@ function sortIntoGroups(kvs: readonly StoredKeyValue[], sort: ValueSort): Stored
   });
   type Item = (typeof items)[number];
   const compare = (a: Item, b: Item): number => sign * (a.distance - b.distance || Buffer.compare(a.part, b.part));
+  const sorted = items.toSorted(compare);
   const groups: StoredKeyValue[][] = [];
-  for (const [at, item] of items.sort(compare).entries()) {
-    const before = items[at - 1];
+  for (const [at, item] of sorted.entries()) {
+    const before = sorted[at - 1];
     if (item.part.length === shareBytes && before && compare(before, item) === 0) groups.at(-1)?.push(item.kv);
     else groups.push([item.kv]);
   }

@@ -42,7 +42,7 @@ it.each([
   ["values that differ after a long header", 1, (n: number) => `${"h".repeat(5000)}${(n * 37) % 100}`],
   ["values that differ at the end", 1, (n: number) => `${(n * 37) % 100}`.padStart(20_000)],
   ["two kinds of values with long headers", 1.5, (n: number) => `${"ab"[n % 2]?.repeat(5000)}${(n * 37) % 100}`],
-])("visits %s that exceed its memory %d times", (_, visits, text) => {
+])("visits %s that exceed its memory %d times", (_name, visits, text) => {
   const kvs = Array.from({ length: 100 }, (_, n) => stored(Buffer.from(text(n).padEnd(20_000))).kv);
   const onProgress = vi.fn();
   sortByValue(kvs, { sign: 1, retainedBytesMax: 0, onProgress });
