@@ -41,7 +41,8 @@ async function findEnd(store: ObjectStore, own: OwnHistory, signal: AbortSignal)
 async function timelineEnd(store: ObjectStore, id: string, signal: AbortSignal) {
   const listing = await readTimeline(store, id, { fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0, signal });
   const objects = [...listing.snapshots, ...listing.segments, ...listing.damaged.map(({ object }) => object)];
-  const last = objects.sort((a, b) => lastIndex(a) - lastIndex(b)).at(-1);
+  objects.sort((a, b) => lastIndex(a) - lastIndex(b));
+  const last = objects.at(-1);
   if (last === undefined) return [];
   // A segment may lack its revision. An entry creates at most one.
   const counted = objects.findLast(({ revision }) => revision > 0);

@@ -15,7 +15,7 @@ import { Coalescer } from "./request-coalescer.js";
 export interface HttpHandlerOptions {
   readonly members: Members;
   readonly tls: SharedTlsOptions | undefined;
-  readonly admission: Admission | undefined;
+  readonly admission?: Admission | undefined;
   readonly metrics: Metrics;
   readonly hasProfiles: boolean;
   readonly logger: Logger;

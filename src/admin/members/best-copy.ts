@@ -39,6 +39,8 @@ export async function fetchCopy(cluster: ConnectedCluster, endpoint: string, nam
 }
 
 const backupName = "the backup";
+/** An unknown position sorts last. */
+const toEnd = (position: LogEnd | string) => (typeof position === "string" ? { term: -1, index: 0 } : position);
 
 /** `backupUrl` is quoted for a shell. A member does not disclose its own. */
 export function rankCopies(copies: readonly Copy[], backupUrl = "BACKUP-URL"): Ranking {
@@ -48,7 +50,6 @@ export function rankCopies(copies: readonly Copy[], backupUrl = "BACKUP-URL"): R
   const backup = backups.find((end) => typeof end !== "string") ?? backups[0];
   const all: { name: string; position: LogEnd | string }[] = [...copies];
   if (backup !== undefined) all.push({ name: backupName, position: backup });
-  const toEnd = (position: LogEnd | string) => (typeof position === "string" ? { term: -1, index: 0 } : position);
   all.sort((a, b) => compareLogEnds(toEnd(b.position), toEnd(a.position)));
   const doubt = findDoubt(copies, positions);
   const best = doubt === undefined ? all[0]?.name : undefined;

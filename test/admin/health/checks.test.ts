@@ -22,9 +22,8 @@ import {
   type StatusChange,
   silent,
   status,
+  three,
 } from "./fake-facts.js";
-
-const three = [member(1), member(2), member(3)];
 
 /** Returns "level name: what" for each finding. */
 function findingsIn(facts: Facts): readonly string[] {

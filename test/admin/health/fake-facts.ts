@@ -121,3 +121,6 @@ export function clientCertificate(source: "issued" | "connection", leftDays: num
 export function hotspot(name: string, historyBytes: number, changes: number) {
   return { kind: "prefix", name, keys: 1, bytes: 1, liveBytes: 1_000, historyBytes, changes } as const;
 }
+
+/** The members of a healthy cluster. */
+export const three: readonly MemberFacts[] = [member(1), member(2), member(3)];

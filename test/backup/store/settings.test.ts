@@ -151,6 +151,12 @@ describe("an HTTP proxy", () => {
 
 const find = (url: string, env: Record<string, string>) => findBucketAddress(parseStoreUrl(url) as S3Location, env);
 
+const withProfile = (settings: string, more: Record<string, string> = {}) => {
+  const env = { HOME: homeWith(""), AWS_PROFILE: "p", AWS_EC2_METADATA_DISABLED: "true", ...more };
+  writeFileSync(join(env.HOME, ".aws/config"), `[profile p]\n${settings}`);
+  return find("s3://b", env);
+};
+
 describe("the address of a bucket", () => {
   const both = { AWS_ENDPOINT_URL_S3: "http://s3.test/base/", AWS_ENDPOINT_URL: "http://all.test" };
 
@@ -192,11 +198,6 @@ describe("the address of a bucket", () => {
   });
 
   const minio = "region=local\nendpoint_url=http://minio.test";
-  const withProfile = (settings: string, more: Record<string, string> = {}) => {
-    const env = { HOME: homeWith(""), AWS_PROFILE: "p", AWS_EC2_METADATA_DISABLED: "true", ...more };
-    writeFileSync(join(env.HOME, ".aws/config"), `[profile p]\n${settings}`);
-    return find("s3://b", env);
-  };
 
   it.each([
     [minio, {}, "http://minio.test/b", "local"],

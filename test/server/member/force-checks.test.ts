@@ -42,10 +42,11 @@ it("refuses a peer of an earlier release, unless accepted", async () => {
   expect(await check(undefined, true)).toBe(0);
 });
 
+const copy = (name: string, term: number, index: number) => {
+  return { name, position: { term, index, revision: index, revisionMax: index, clusterId: "7", isManaged: false } };
+};
+
 it("ranks a later term above a longer log, and names no best copy beside a member without a position", () => {
-  const copy = (name: string, term: number, index: number) => {
-    return { name, position: { term, index, revision: index, revisionMax: index, clusterId: "7", isManaged: false } };
-  };
   const copies = [copy("deposed", 2, 99), copy("current", 3, 10), { name: "down", position: "refused" }];
   expect(rankCopies(copies).data["best"]).toBe("current");
   expect(rankCopies([...copies, { name: "old", position: "", isOpaque: true }]).data["best"]).toBeUndefined();

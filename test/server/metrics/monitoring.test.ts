@@ -131,6 +131,7 @@ describe("dashboard and rules", () => {
     metrics.clientCertificateExpirySeconds.labels({ source: "issued" }).set(1);
     metrics.clientCertificateLifetimeSeconds.labels({ source: "issued" }).set(1);
     metrics.peerCertificateRejected.labels({ Remote: "2", direction: "dial", reason: "host" }).set(1);
+    metrics.revocationListUnusable.labels({ use: "client" }).set(1);
     // Only a member with --backup-url has backup metrics.
     expect([...shapes.keys()].filter((name) => name.startsWith("litecd_backup_"))).toEqual([]);
     addBackupMetrics(metrics);
