@@ -38,6 +38,10 @@ export const initFlags = {
     "Keep the revision and history of --snapshot, for a live move with 'litectl make-mirror --keep-revisions'.",
   ),
   "skip-hash-check": toggle(false, "Accept a --snapshot that has no checksum, such as a copied database file."),
+  "accept-loss": toggle(
+    false,
+    "With --skip-hash-check: accept the state file of a killed member, which may lack the last writes.",
+  ),
   "ca-keys": text("", "Use the CAs in this copy of a member's pki/ca.json instead of creating new ones."),
   "revive-credentials": toggle(
     false,

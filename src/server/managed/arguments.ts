@@ -51,7 +51,7 @@ export function splitArguments(command: Command, { argv, env }: Pick<ConfigSourc
   return {
     addresses,
     values: withDefaults(managedFlags, given),
-    rest: { argv: others, env: withoutOwnVariables(env) },
+    rest: { argv: others, env: withoutOwnVariables(command, env) },
   };
 }
 
@@ -83,8 +83,11 @@ function readVariables(own: FlagTable, env: ConfigSources["env"], given: Map<str
 }
 
 /** Also drops the other command's variables, so that `init` can run in the environment of a service that runs `join`. */
-function withoutOwnVariables(env: ConfigSources["env"]): ConfigSources["env"] {
-  const own = Object.keys(managedFlags).map(toVariableName);
+function withoutOwnVariables(command: Command, env: ConfigSources["env"]): ConfigSources["env"] {
+  // For `join`, --accept-loss is the ordinary flag.
+  const own = Object.keys(managedFlags)
+    .filter((name) => command === "init" || !Object.hasOwn(flags, name))
+    .map(toVariableName);
   return Object.fromEntries(Object.entries(env).filter(([variable]) => !own.includes(variable)));
 }
 

@@ -23,6 +23,7 @@ export interface InitConfig {
   /** Path of an existing CA file. */
   readonly caKeys: string | undefined;
   readonly revivesCredentials: boolean;
+  readonly acceptsLoss: boolean;
   readonly adoption: Adoption | undefined;
 }
 
@@ -212,9 +213,9 @@ function initConfig({ addresses, values }: Arguments): InitConfig {
   if (addresses[0] !== undefined)
     throw new ConfigError(`unexpected argument ${JSON.stringify(addresses[0])}: litecd init takes only flags`, 2);
   const { snapshot, "bump-revision": bump, "skip-hash-check": skipsHashCheck, "ca-keys": caKeys } = values;
-  const stray = (["skip-hash-check", "keep-revisions", "bump-revision", "revive-credentials"] as const).find((flag) =>
-    Boolean(values[flag]),
-  );
+  const stray = (
+    ["skip-hash-check", "keep-revisions", "bump-revision", "revive-credentials", "accept-loss"] as const
+  ).find((flag) => Boolean(values[flag]));
   if (snapshot === "" && stray !== undefined) throw new ConfigError(`--${stray} requires --snapshot`, 2);
   if (values["keep-revisions"] && (bump ?? 0) !== 0)
     throw new ConfigError("--keep-revisions conflicts with --bump-revision", 2);
@@ -225,6 +226,7 @@ function initConfig({ addresses, values }: Arguments): InitConfig {
     snapshot: snapshot === "" ? undefined : { path: resolve(snapshot), bumpRevision, skipsHashCheck },
     caKeys: caKeys === "" ? undefined : resolve(caKeys),
     revivesCredentials: values["revive-credentials"],
+    acceptsLoss: values["accept-loss"],
     adoption: adoption(values),
   };
 }

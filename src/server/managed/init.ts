@@ -21,6 +21,7 @@ import { ConfigError } from "../config/settings.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { assertUsable } from "../member/directory-checks.js";
 import { memberDirectory, openMember } from "../member/member.js";
+import { mayLackWrites } from "../offline/killed-member.js";
 import { restoreSnapshot } from "../offline/snapshot-restore.js";
 import { openLogDatabase } from "../raft-log/log-store.js";
 import type { Identity } from "../raft-log/types.js";
@@ -159,7 +160,7 @@ async function prepareMember({ config, signal, onFatal }: ManagedOptions, cluste
 /** Restores the snapshot, or returns the plan for an empty member. */
 async function planMember(
   config: ServerConfig,
-  { init: { snapshot }, identity }: NewCluster,
+  { init: { snapshot, acceptsLoss }, identity }: NewCluster,
   signal: AbortSignal,
 ): Promise<BootstrapPlan | undefined> {
   const { dataDir, walDir, name, initialAdvertisePeerUrls: peerUrls } = config;
@@ -171,6 +172,10 @@ async function planMember(
       firstPeers: [],
       bootstrap: { kind: "initial", identity, membership, initialMembers: [self], createdSeconds },
     };
+  }
+  if (snapshot.skipsHashCheck && !acceptsLoss && mayLackWrites(snapshot.path)) {
+    const problem = `${snapshot.path} may lack the last writes, which are then only in its member's Raft log`;
+    throw new ConfigError(`${problem}: start that member and save a snapshot, or pass --accept-loss`, 2);
   }
   await restoreSnapshot({
     snapshot: snapshot.path,

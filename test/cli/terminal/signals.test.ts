@@ -6,12 +6,12 @@ import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { beforeAll, describe, expect, it } from "vitest";
 import { escapeControls } from "../../../src/cli/terminal/control-characters.js";
 import { fc } from "../../support/fast-check.js";
+import { startCallGate } from "../../support/network/call-gate.js";
 import { type Typing } from "../on-terminal.js";
 import { terminalSetup } from "./setup.js";
 
@@ -19,12 +19,9 @@ const run = promisify(execFile);
 const ctrlC = "\u0003";
 const wiped = "\r\u001b[J";
 const { bundled, server, client, litectl } = await terminalSetup({ EDITOR: "sed -i s/]//" });
-/** Accepts connections and never responds. */
-let silent: Server;
 const pairs: { key: Buffer; value: Buffer }[] = [];
 
 beforeAll(async () => {
-  silent = createServer().listen(0, "127.0.0.1");
   await client.put("leased", "x");
   await client.put("list", "[1]");
   await client.put("seen/1", "leader");
@@ -36,8 +33,6 @@ beforeAll(async () => {
   pairs.push({ key: Buffer.concat([Buffer.from("rnd/"), Buffer.of(0xff), all]), value: all });
   for (const pair of pairs) await client.raw.kv.put(pair);
 });
-
-afterAll(() => void silent.close());
 
 /** Returns the control bytes in `output`, except newlines and tabs. */
 function controlBytes(output: string): number[] {
@@ -99,13 +94,11 @@ describe("a signal", () => {
     [ctrlC, 130],
     ["SIGTERM", 143],
   ])("%j erases the snapshot progress line and leaves the .part file, as etcdctl does", async (signal, exitCode) => {
-    const { port } = silent.address() as { port: number };
+    using gate = await startCallGate(server.endpoint.replace("http://", ""));
+    gate.onCall = (method) => (method === "Snapshot" ? new Promise(() => {}) : undefined);
     const path = join(bundled.directory, `snapshot-${exitCode}`);
-    const typings: Typing[] = [
-      [`waiting for http://127.0.0.1:${port}: no response yet`, ""],
-      ["receiving the snapshot: 0 B\r", signal],
-    ];
-    const ended = await litectl(["snapshot", "save", path], typings, { ETCDCTL_ENDPOINTS: `127.0.0.1:${port}` });
+    const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
+    const ended = await litectl(["snapshot", "save", path], typings, { ETCDCTL_ENDPOINTS: gate.endpoint });
     expect(ended).toMatchObject({ exitCode, isSane: true });
     const drawn = ended.output.replace("^C", "").split(wiped);
     expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);

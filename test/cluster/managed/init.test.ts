@@ -127,7 +127,7 @@ describe("litecd init --snapshot", () => {
     expect([tokens.length, certificates.length, cluster.admin.ca === admin.ca]).toEqual([1, 1, false]);
   });
 
-  it("moves the data of a cluster without TLS, and leaves nothing behind after a damaged snapshot", async () => {
+  it("moves the data of a cluster without TLS, and refuses a damaged snapshot or a killed member's file", async () => {
     await using cluster = await ManagedCluster.empty();
     const snapshot = join(cluster.directory, "snapshot.db");
     await using classic = await Member.create(litecd);
@@ -141,6 +141,11 @@ describe("litecd init --snapshot", () => {
     expect(existsSync(join(first.dataDir, "join-token"))).toBe(false);
     await cluster.init(first, [`--snapshot=${snapshot}`]);
     expect((await cluster.connect().get("a"))?.value).toBe("1");
+
+    await Promise.all([first.wipe(), classic.end("SIGKILL")]);
+    const killed = [`--snapshot=${join(classic.dataDir, "member", "state-1.db")}`, "--skip-hash-check", "--no-serve"];
+    expect(await first.launch("init", killed).gone()).toBe(2);
+    expect(await first.launch("init", [...killed, "--accept-loss"]).gone()).toBe(0);
   });
 
   it("raises the revision of every snapshot that a cluster has served, unless --keep-revisions is given", async () => {
