@@ -39,6 +39,9 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
     if (toStdout && process.stdout.isTTY)
       throw badArguments("cannot write a snapshot to a terminal: give a file name or use a pipe");
     const { endpoint } = await selectCurrentSource(session).catch((error: unknown) => {
+      // A snapshot needs the root role, so it is refused too, with the message that scripts know from etcdctl.
+      if (session.isError(error, "PermissionDenied") || session.isError(error, "UserEmpty"))
+        return { endpoint: String(endpoints[0]) };
       throw session.failure(error, ExitCode.Interrupted);
     });
     const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
