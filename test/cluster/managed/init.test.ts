@@ -142,6 +142,7 @@ describe("litecd init --snapshot", () => {
     await cluster.init(first, [`--snapshot=${snapshot}`]);
     expect((await cluster.connect().get("a"))?.value).toBe("1");
 
+    await plain.put("a", "2");
     await Promise.all([first.wipe(), classic.end("SIGKILL")]);
     const killed = [`--snapshot=${join(classic.dataDir, "member", "state-1.db")}`, "--skip-hash-check", "--no-serve"];
     expect(await first.launch("init", killed).gone()).toBe(2);
