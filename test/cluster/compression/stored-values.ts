@@ -39,10 +39,6 @@ export function hashKv(member: Member): Promise<number> {
   });
 }
 
-export async function storageVersion(member: Member): Promise<string> {
-  return (await withClient(member, (client) => client.status({}))).storageVersion;
-}
-
 /** Runs a query with one result on the last commit of the member's state, as `sqlite3` would. */
 export function queryState(member: Member, sql: string): unknown {
   const database = new BetterSqlite3(stateFilePath(member), { readonly: true });
