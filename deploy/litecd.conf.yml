@@ -147,6 +147,6 @@
 #access-log-requests: "writes"  # The requests that --access-log records: "writes" or "all".
 
 # ---- Unsafe, for recovery and experiments ----
-#force-new-cluster: false  # Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. Refused while the other members have a quorum.
+#force-new-cluster: false  # Remove all other members from the cluster, keep the data, and raise the revision. Ignored if also set at the previous start. Refused while the other members have a quorum.
 #accept-loss: false  # With --force-new-cluster: go on although the backup or a running member has later writes, or cannot be compared.
 #unsafe-no-fsync: false  # Disable fsync. A power failure can then lose acknowledged writes.

@@ -34,7 +34,7 @@ async function findEnd(store: ObjectStore, own: OwnHistory, signal: AbortSignal)
   const newer = ends.find(({ timeMs }) => timeMs > Math.max(own.timeMs, found?.timeMs ?? 0));
   if (newer !== undefined) throw new Error(`its timeline ${newer.id} was written later than this member's data`);
   if (found === undefined && own.timeline !== undefined) throw new Error(`it has no timeline ${own.timeline}`);
-  return found?.end;
+  return found && { ...found.end, timeline: found.id };
 }
 
 /** An object after a gap counts too: its writes were acknowledged, even if they cannot be restored. */

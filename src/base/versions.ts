@@ -15,6 +15,7 @@ const featureVersions = {
   timeMarks: "3.8",
   /** The handshake cannot refuse the last builds of 3.8, which report release 1.2. Any compressed write would stop them. */
   compression: "3.9",
+  skippedRevisions: "3.10",
 } as const;
 
 /** Whether all members of a cluster with this version support a feature. False while the version is undecided. */

@@ -191,6 +191,8 @@ export async function startServerWith(
       await storeAddressIfAlone(options, member, known !== undefined);
       await extension.beforeServing?.(member, starting);
       await version.known();
+      // A skip raises the revision without any change that would reach the hub.
+      member.hub.restored();
       if (config.initialCorruptCheck) await member.replica.checkInitially();
       backup?.start();
       ports.serve();

@@ -172,6 +172,7 @@ export class SequentialModel {
       case "memberUpdate":
       case "memberPromote":
       case "leaseCheckpoint":
+      case "skipRevisions":
       case "clusterVersionSet":
       case "timeMark":
       case "trustSet":

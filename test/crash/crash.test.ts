@@ -2,9 +2,11 @@
  * Repeatedly kills the member with SIGKILL under load, and checks after each restart that no acknowledged write is lost.
  * LITECD_TEST_SERVER=etcd runs the same loop against a real etcd, to validate the test itself.
  */
-import { cp, rm } from "node:fs/promises";
+
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
+import { copyAsDiskImage } from "../support/files/disk-image.js";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { halves, isNightly, onlyServer, repeatCommand, seedOfRun } from "../support/settings.js";
@@ -16,9 +18,9 @@ const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 /** Copies the data directory after the first kill, and restores that stale copy after each later kill. */
 async function rollBackData(directory: string, cycle: number): Promise<void> {
   const [data, copy] = [join(directory, "data"), join(directory, "copy")];
-  if (cycle === 1) return cp(data, copy, { recursive: true });
+  if (cycle === 1) return copyAsDiskImage(data, copy);
   await rm(data, { recursive: true });
-  await cp(copy, data, { recursive: true });
+  copyAsDiskImage(copy, data);
 }
 
 describe("a member that is killed under load", () => {

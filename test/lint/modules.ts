@@ -172,7 +172,7 @@ const modules: readonly Module[] = [
     prefix: "src/server/workers/",
     mayImport: [base, runtime, raftTypes, sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
   },
-  { prefix: spacePolicy, mayImport: ["src/server/state/types.ts", "proto/"] },
+  { prefix: spacePolicy, mayImport: ["src/server/state/types.ts", "src/base/revisions/skips.ts", "proto/"] },
   ...replica.map((prefix) => ({
     prefix,
     mayImport: [

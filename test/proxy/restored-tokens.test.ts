@@ -1,9 +1,11 @@
 /** After a restore, etcd blocks every request whose simple token was issued after the backup. */
-import { cpSync, renameSync, rmSync } from "node:fs";
+
+import { renameSync, rmSync } from "node:fs";
 import { expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient } from "../../src/client/index.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
+import { copyAsDiskImage } from "../support/files/disk-image.js";
 import { create, startProxyFixture } from "./fixture.js";
 
 const auth = { username: "root", password: "secret" };
@@ -18,7 +20,7 @@ onClusterTargets("a token that is newer than the restored backup", (target) => {
     await direct.authEnable({});
     await member.stop();
     const backup = `${member.dataDir}.backup`;
-    cpSync(member.dataDir, backup, { recursive: true });
+    copyAsDiskImage(member.dataDir, backup);
     await member.start();
     await using writer = createClient({ endpoints: member.endpoint, auth });
     // Write more log entries than the logins after the restore will add.

@@ -78,6 +78,9 @@ export interface Command {
     | //
     /** Since member version 3.9. */
     { $case: "moved"; value: Moved }
+    | //
+    /** Since member version 3.10. */
+    { $case: "skipRevisions"; value: SkipRevisions }
     | undefined;
 }
 
@@ -219,6 +222,14 @@ export interface Moved {
   destination: string;
 }
 
+/** Raises the revision after a restore or recovery. The skipped revisions count as compacted. Does nothing unless `next` is higher. */
+export interface SkipRevisions {
+  /** The last revision that is known to be the same in the old cluster. */
+  shared: bigint;
+  /** The new revision. */
+  next: bigint;
+}
+
 function createBaseCommand(): Command {
   return { origin: 0n, boot: 0, sequence: 0n, caller: undefined, compressed: undefined, body: undefined };
 }
@@ -303,6 +314,9 @@ export const Command: MessageFns<Command> = {
         break;
       case "moved":
         Moved.encode(message.body.value, writer.uint32(226).fork()).join();
+        break;
+      case "skipRevisions":
+        SkipRevisions.encode(message.body.value, writer.uint32(234).fork()).join();
         break;
     }
     return writer;
@@ -513,6 +527,14 @@ export const Command: MessageFns<Command> = {
             message.body = { $case: "moved", value: Moved.decode(reader, reader.uint32()) };
             continue;
           }
+          case 29: {
+            if (tag !== 234) {
+              break;
+            }
+
+            message.body = { $case: "skipRevisions", value: SkipRevisions.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -651,6 +673,12 @@ export const Command: MessageFns<Command> = {
       case "moved": {
         if (object.body?.value !== undefined && object.body?.value !== null) {
           message.body = { $case: "moved", value: Moved.fromPartial(object.body.value) };
+        }
+        break;
+      }
+      case "skipRevisions": {
+        if (object.body?.value !== undefined && object.body?.value !== null) {
+          message.body = { $case: "skipRevisions", value: SkipRevisions.fromPartial(object.body.value) };
         }
         break;
       }
@@ -2189,6 +2217,79 @@ export const Moved: MessageFns<Moved> = {
     const message = createBaseMoved();
     message.alarmId = (object.alarmId !== undefined && object.alarmId !== null) ? BigInt(object.alarmId) : 0n;
     message.destination = object.destination ?? "";
+    return message;
+  },
+};
+
+function createBaseSkipRevisions(): SkipRevisions {
+  return { shared: 0n, next: 0n };
+}
+
+export const SkipRevisions: MessageFns<SkipRevisions> = {
+  encode(message: SkipRevisions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shared !== 0n) {
+      if (BigInt.asUintN(64, message.shared) !== message.shared) {
+        throw new globalThis.Error("value provided for field message.shared of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.shared);
+    }
+    if (message.next !== 0n) {
+      if (BigInt.asUintN(64, message.next) !== message.next) {
+        throw new globalThis.Error("value provided for field message.next of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.next);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SkipRevisions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSkipRevisions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shared = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.next = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SkipRevisions>, I>>(base?: I): SkipRevisions {
+    return SkipRevisions.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SkipRevisions>, I>>(object: I): SkipRevisions {
+    const message = createBaseSkipRevisions();
+    message.shared = (object.shared !== undefined && object.shared !== null) ? BigInt(object.shared) : 0n;
+    message.next = (object.next !== undefined && object.next !== null) ? BigInt(object.next) : 0n;
     return message;
   },
 };

@@ -112,11 +112,13 @@ export async function readLatestChanges<Row>(
   source: ChangeSource,
   request: PageRequest<Row>,
 ): Promise<ChangePage<Row>> {
-  for (let compactRevision = 0n; ; ) {
+  for (let compactRevision = 0n, isWhole = false; ; isWhole = true) {
     try {
-      return await readPage(source, request, compactRevision);
+      return await readPage(source, request, compactRevision, isWhole);
     } catch (error) {
-      compactRevision = laterCompaction(error, compactRevision);
+      const reported = laterCompaction(error, compactRevision);
+      // A window may start in revisions that a recovery has skipped. Only a read of the whole span shows whether older ones are compacted.
+      if (isWhole) compactRevision = reported;
     }
   }
 }
@@ -125,11 +127,12 @@ async function readPage<Row>(
   source: ChangeSource,
   { span, revision, countMax, toRow }: PageRequest<Row>,
   compactRevision: bigint,
+  isWhole: boolean,
 ): Promise<ChangePage<Row>> {
   const until = lastRevision(span);
   const start = until - windowSize.revisionsMin - windowSize.growth * (revision - until);
   const isCompacted = span.after.revision <= compactRevision;
-  const isLastWindow = isCompacted || span.after.revision > 1n || start <= 1n;
+  const isLastWindow = isWhole || span.after.revision > 1n || start <= 1n;
   const after = isCompacted
     ? startOfRevision(compactRevision + 1n)
     : isLastWindow

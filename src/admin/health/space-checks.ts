@@ -1,5 +1,7 @@
 /** The `doctor` checks of the space that the store takes. */
+
 import { describeShortage } from "../../base/files/disk-shortage.js";
+import { revisionMargin } from "../../base/revisions/revision-bump.js";
 import { humanSize } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
@@ -136,7 +138,10 @@ function historyGrows(facts: Facts): Outcome {
       continue;
     }
     const isNever = compacted <= 0;
-    const retained = Number(header?.revision ?? 0n) - Math.max(0, compacted);
+    const skips = member.metrics.kind === "known" ? member.metrics.value.sum("litecd_skipped_revisions") : undefined;
+    const retained = Number(header?.revision ?? 0n) - Math.max(0, compacted) - (skips ?? 0);
+    // Without the metric, this many revisions are taken for a skip.
+    if (skips === undefined && retained >= revisionMargin) return noFindings;
     if (retained < (isNever ? neverCompactedRevisionsMin : retainedRevisionsMax)) return noFindings;
     return found({
       level: "warning",

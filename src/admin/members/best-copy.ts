@@ -1,5 +1,7 @@
 /** Ranks the copies of a cluster's data after its quorum was lost, and words the steps that recover the cluster from the best one. */
+
 import { compareLogEnds, describeLogEnd, type LogEnd, type MemberPosition } from "../../base/revisions/log-end.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { knownValue } from "../health/types.js";
 import type { ReportData } from "../values/report-json.js";
@@ -53,7 +55,8 @@ export function rankCopies(copies: readonly Copy[], backupUrl = "BACKUP-URL"): R
   all.sort((a, b) => compareLogEnds(toEnd(b.position), toEnd(a.position)));
   const doubt = findDoubt(copies, positions);
   const best = doubt === undefined ? all[0]?.name : undefined;
-  const advice = doubt ?? recoverySteps(best ?? "", positions[0]?.isManaged === true, backupUrl);
+  const timeline = typeof backup === "object" && backup.timeline ? ` --timeline ${shellQuote(backup.timeline)}` : "";
+  const advice = doubt ?? recoverySteps(best ?? "", positions[0]?.isManaged === true, backupUrl + timeline);
   const rows = all.map(({ name, position }) => {
     if (typeof position === "string") return { line: `  ${name}: unknown: ${position}`, data: { name, why: position } };
     const { term, index, revision, revisionMax } = position;
@@ -80,7 +83,7 @@ function findDoubt(copies: readonly Copy[], positions: readonly MemberPosition[]
   ];
 }
 
-function recoverySteps(best: string, isManaged: boolean, backupUrl: string): readonly string[] {
+function recoverySteps(best: string, isManaged: boolean, backupSource: string): readonly string[] {
   const first = [
     "If the missing members still have their data, start them: that loses nothing.",
     "A member that is not ranked here may have a better copy: stop it, and run 'litectl utl status DATA-DIR'.",
@@ -97,7 +100,7 @@ function recoverySteps(best: string, isManaged: boolean, backupUrl: string): rea
   return [
     ...first,
     "  1. Stop all members, move their data directories away, and run, with --identity KEY-FILE if the backup is encrypted:",
-    `       litectl backup restore ${backupUrl} --output restored.db`,
+    `       litectl backup restore ${backupSource} --output restored.db`,
     isManaged
       ? "  2. On one machine, add '--snapshot restored.db --ca-keys ca.json' to its 'litecd init' command. Then join the others."
       : "  2. For each member, run this with its own flags, and start it:\n" +

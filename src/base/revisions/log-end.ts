@@ -7,6 +7,8 @@ export interface LogEnd {
   /** The bounds of the revision after that entry. They differ if the log has writes that were not applied, because a write can fail. */
   readonly revision: number;
   readonly revisionMax: number;
+  /** Set for a backup. */
+  readonly timeline?: string;
 }
 
 /** The page `/position` of a member. */

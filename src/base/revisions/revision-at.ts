@@ -46,7 +46,7 @@ export async function findRevision(
   const cause =
     backupEndMs === undefined
       ? "a clock in the cluster was wrong after that time"
-      : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
+      : `the cluster was restored from a backup or another copy, whose history ends at ${format(new Date(Number(backupEndMs)))}`;
   const missing = `revision ${revision} is the last one known at ${format(time)}, but it may lack changes made before that time: ${cause}`;
   const lastCertainRevision = response.orderedRevision ?? 0n;
   const revisionsText =

@@ -1,7 +1,9 @@
 /** Runs `backup restore`, and builds its report. */
+
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { revisionMargin } from "../../base/revisions/revision-bump.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
@@ -16,7 +18,7 @@ import {
 } from "./backup-source.js";
 import { findTimelines, readLastRevision } from "./backup-timelines.js";
 
-/** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the amount is derived from the backup. */
+/** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the revision is raised above the whole backup. */
 export async function restoreBackup(
   source: BackupSource,
   destination: NewMember | string,
@@ -26,10 +28,10 @@ export async function restoreBackup(
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
     return await withBackupProgress((tools, controls) => {
       // The tools call this function when the point is known, and remove their files if it throws.
-      const bump = (point: ReachedPoint): bigint => {
+      const bump = (point: ReachedPoint): RestoredBackup["bumpRevision"] => {
         if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
         if (!allowsUncertain) checkOrdered(point, "--rev");
-        return bumpRevision ?? tools.bumpFor(point.revision, known);
+        return bumpRevision ?? { known: Math.max(known, point.revision) };
       };
       return typeof destination === "string"
         ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
@@ -48,20 +50,23 @@ async function highestRevision(store: ObjectStore): Promise<number> {
 
 function toReport(restored: RestoredBackup & Partial<Identity>, destination: NewMember | string): Report {
   const { point, bumpRevision, clusterId, memberId } = restored;
-  const newRevision = BigInt(point.revision) + bumpRevision;
+  const isExact = typeof bumpRevision === "bigint";
+  const newRevision = isExact ? BigInt(point.revision) + bumpRevision : BigInt(bumpRevision.known + revisionMargin);
   const isFile = typeof destination === "string";
   const path = isFile ? destination : destination.dataDir;
   const text = joinLines([
     `Restored ${describePoint(point)} of timeline ${point.timeline} to ${shellQuote(path)}.`,
     bumpRevision === 0n
       ? "The revision was not raised, so clients of the old cluster may miss the restore: restart them."
-      : `The revision was raised to ${newRevision}, and the history is marked as compacted.`,
-    ...(isFile ? fileSteps(path, bumpRevision) : memberSteps(restored, destination)),
+      : isExact
+        ? `The revision was raised to ${newRevision}, and the history is marked as compacted.`
+        : `The new cluster will raise the revision to ${newRevision} or more, and keep the history.`,
+    ...(isFile ? fileSteps(path, bumpRevision === 0n ? " --keep-revisions" : "") : memberSteps(restored, destination)),
   ]);
   const data = {
     timeline: point.timeline,
     ...pointData(point),
-    bump_revision: bumpRevision,
+    bump_revision: newRevision - BigInt(point.revision),
     new_revision: newRevision,
     [isFile ? "output" : "data_dir"]: path,
     cluster_id: clusterId === undefined ? undefined : hexId(clusterId),
@@ -80,12 +85,12 @@ function toReport(restored: RestoredBackup & Partial<Identity>, destination: New
 const backupAdvice =
   "Pass the original's --backup-url only if this cluster replaces it. Give a rehearsal copy another URL, or none.";
 
-function fileSteps(path: string, bumpRevision: bigint): readonly string[] {
+function fileSteps(path: string, flags: string): readonly string[] {
   return [
     "Next, create a cluster from the file, and add the other members with 'litecd join':",
-    `  litecd init --snapshot ${shellQuote(path)}${bumpRevision === 0n ? " --keep-revisions" : ""} --advertise HOST --data-dir NEW-DIR`,
+    `  litecd init --snapshot ${shellQuote(path)}${flags} --advertise HOST --data-dir NEW-DIR`,
     "Add your usual flags, and --ca-keys so that client certificates keep working.",
-    "With --initial-cluster instead, run 'litectl snapshot restore' with this file on each member.",
+    `With --initial-cluster instead, run 'litectl snapshot restore${flags}' with this file on each member.`,
     backupAdvice,
   ];
 }
@@ -101,7 +106,8 @@ function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember)
   ];
   if (initialCluster.length === 1) return start;
   if (point.isAtRevision) {
-    const same = `--timeline ${point.timeline} --rev ${point.revision} --bump-revision ${bumpRevision}`;
+    const bump = typeof bumpRevision === "bigint" ? ` --bump-revision ${bumpRevision}` : "";
+    const same = `--timeline ${point.timeline} --rev ${point.revision}${bump}`;
     return [
       ...start,
       "All members need identical data. Restore the other members with the same flags, and these:",

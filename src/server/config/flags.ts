@@ -275,7 +275,7 @@ const backup = {
 const unsafe = {
   "force-new-cluster": toggle(
     false,
-    "Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. " +
+    "Remove all other members from the cluster, keep the data, and raise the revision. Ignored if also set at the previous start. " +
       "Refused while the other members have a quorum.",
   ),
   "accept-loss": toggle(

@@ -93,6 +93,10 @@ export const chapters: readonly Chapter[] = [
         "The last durable position of the Raft log and the latest vote. Used at startup to detect that the end of the log was lost.",
       ],
       [
+        "member/files.identity, member/files.stamp",
+        "File times by which the only voter of a cluster recognizes a copy of its directory, and raises the revision.",
+      ],
+      [
         "member/entries-lost, member/emptied, member/ahead-of-leader, member/copied",
         "Exists only if the member has lost acknowledged log entries, has entries that the leader lost, or is a copy. The member then refuses to start.",
       ],

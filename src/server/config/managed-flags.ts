@@ -25,8 +25,8 @@ export const commonFlags = {
 
 const bump = integer(
   0,
-  "Add this number to the revision of --snapshot, and mark all history as compacted, so that running clients notice the restore. " +
-    "By default 1000000000 or more, to reach a round number, unless 'litectl backup restore' has raised the revision.",
+  "Add this number to the revision of --snapshot, and mark all history as compacted. " +
+    "By default, the revision is raised by 1000000000 or more, and the history is kept.",
 );
 
 export const initFlags = {
@@ -35,7 +35,7 @@ export const initFlags = {
   "bump-revision": { ...bump, defaultText: "", parse: (word: string) => (word === "" ? undefined : bump.parse(word)) },
   "keep-revisions": toggle(
     false,
-    "Keep the revision and history of --snapshot, for a live move with 'litectl make-mirror --keep-revisions'.",
+    "Keep the revision of --snapshot, for a live move with 'litectl make-mirror --keep-revisions'.",
   ),
   "skip-hash-check": toggle(false, "Accept a --snapshot that has no checksum, such as a copied database file."),
   "accept-loss": toggle(

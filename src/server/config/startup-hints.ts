@@ -43,6 +43,12 @@ export function startupHint(error: unknown, config: ServerConfig, isManaged = fa
   if (reason === "unusable") {
     return `Fix the directory, or choose another one with ${flag === "--wal-dir" ? flag : "--data-dir"}.\n`;
   }
+  if (error instanceof Error && error.message.endsWith("; replace this member")) {
+    return (
+      "The only voter of a cluster cannot be replaced. Start it once with --force-new-cluster, to continue from its newest consistent " +
+      "state, or restore with 'litectl backup restore' or 'litectl snapshot restore'.\n"
+    );
+  }
   if (code !== "EADDRINUSE") return "";
   const on = flagsOfPorts(config).find(({ urls }) => urls.some((url) => url.endsWith(`:${String(port)}`)));
   const where =

@@ -18,7 +18,7 @@ export interface InitConfig {
   readonly command: "init";
   readonly serves: boolean;
   readonly snapshot:
-    | { readonly path: string; readonly bumpRevision: bigint | "default"; readonly skipsHashCheck: boolean }
+    | { readonly path: string; readonly bumpRevision: bigint | undefined; readonly skipsHashCheck: boolean }
     | undefined;
   /** Path of an existing CA file. */
   readonly caKeys: string | undefined;
@@ -219,7 +219,7 @@ function initConfig({ addresses, values }: Arguments): InitConfig {
   if (snapshot === "" && stray !== undefined) throw new ConfigError(`--${stray} requires --snapshot`, 2);
   if (values["keep-revisions"] && (bump ?? 0) !== 0)
     throw new ConfigError("--keep-revisions conflicts with --bump-revision", 2);
-  const bumpRevision = bump === undefined && !values["keep-revisions"] ? "default" : BigInt(bump ?? 0);
+  const bumpRevision = bump === undefined && !values["keep-revisions"] ? undefined : BigInt(bump ?? 0);
   return {
     command: "init",
     serves: !values["no-serve"],

@@ -6,6 +6,7 @@
  * All versions here are member versions (`memberVersion`), which use litecd's own numbering. They differ from the etcd versions reported to
  * clients.
  */
+
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/async/abort.js";
 import { InvariantError } from "../../base/invariant.js";
@@ -20,6 +21,7 @@ import {
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";
+import { skipCommand } from "../state/kv/skipped-revisions.js";
 
 export interface ClusterVersionOptions {
   readonly replica: Replica;
@@ -131,8 +133,20 @@ export class ClusterVersion {
     if (state.downgradeTarget() !== undefined && state.clusterVersion() !== undefined) return;
     const versions = await this.versions();
     if (state.clusterVersion() === undefined && versions.includes(undefined) && this.mayWait()) return;
-    const next = nextVersion(state.clusterVersion(), versions);
+    await this.skipRevisions();
+    // The initial members of a restored cluster have the same file. If it has skipped revisions, no older release can open it.
+    const isRestored = state.clusterVersion() === undefined && state.skips().length > 0;
+    const next = nextVersion(state.clusterVersion(), isRestored ? [this.options.memberVersion] : versions);
     if (next !== undefined) await this.set(next);
+  }
+
+  /** Raises the revision of a restored cluster. No member serves clients before that, because all wait for the first cluster version. */
+  private async skipRevisions(): Promise<void> {
+    const { replica, clock, logger } = this.options;
+    const planned = replica.state.plannedSkip();
+    if (planned === undefined) return;
+    await replica.proposeAsLeader(skipCommand(planned, clock.wallMs()), { signal: this.ended.signal });
+    logger.info("raised the revision after a restore", { from: planned.shared, to: replica.state.revision() });
   }
 
   /** Whether to keep waiting for the other initial members to respond. The members of a new cluster rarely start at the same time. */

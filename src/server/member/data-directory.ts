@@ -70,7 +70,13 @@ export async function closeDurable({ log, state }: Durable): Promise<void> {
  * Throws StorageFailure `corrupt` if the files contradict each other. This happens if one of them was restored on its own, or if the disk
  * lost synced writes.
  */
-export function assertFilesAgree({ initial, state: { reader } }: Durable): void {
+export function assertFilesAgree({
+  initial,
+  state: { reader },
+}: {
+  readonly initial: InitialState;
+  readonly state: Pick<Durable["state"], "reader">;
+}): void {
   const { firstIndex, entries, stateFile } = initial;
   const [appliedIndex, lastIndex] = [reader.appliedIndex(), firstIndex + entries.length - 1];
   const fail = (problem: string): never => {
@@ -89,7 +95,7 @@ function openInline(options: DurableOptions): Durable {
   return { initial: log.initial, log: inlineLog(log, shared), state: inlineState(state, { ...shared, log }) };
 }
 
-interface Stores {
+export interface Stores {
   readonly log: LogStore;
   readonly state: State;
 }

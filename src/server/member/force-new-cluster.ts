@@ -1,8 +1,11 @@
 /**
- * Implements `--force-new-cluster`. The flag is ignored if the previous start also used it. The safety checks are in force-checks.ts, and
- * the Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
+ * Implements `--force-new-cluster`, and the start of a sole voter from a copy. The flag is ignored if the previous start also used it. Its
+ * safety checks are in force-checks.ts, and the Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
  */
+
+import { memberVersion } from "../../base/versions.js";
 import { systemRandom } from "../../runtime/clock.js";
+import { repairSoleVoter } from "../offline/torn-directory.js";
 import {
   forcedOrigin,
   isForcedOrigin,
@@ -11,12 +14,16 @@ import {
   writeOriginRecord,
 } from "../peer/origin.js";
 import type { PeerOptions } from "../peer/types.js";
+import type { InitialState } from "../raft-log/types.js";
+import { isDamage } from "../sqlite/storage-errors.js";
 import { forceNewCluster, forciblyRemovedMembers } from "../state/file/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import type { BootstrapOptions } from "./bootstrap.js";
-import { type DurableOptions, openStores } from "./data-directory.js";
+import { versionRefusal } from "./cluster-version.js";
+import { isCopy, recordFileIdentity } from "./copy-evidence.js";
+import { assertFilesAgree, type DurableOptions, openStores, type Stores } from "./data-directory.js";
 import { checkBeforeForcing } from "./force-checks.js";
-import { clearLostEntries } from "./lost-entries-record.js";
+import { clearLostEntries, recordLostEntries } from "./lost-entries-record.js";
 
 /** Calls {@link force}, unless the previous start also had the flag. */
 export async function forceOnce(
@@ -41,20 +48,80 @@ export async function force(
   seedUrls: readonly string[],
 ): Promise<void> {
   const { logger } = options;
-  const { log, state } = openStores(durable);
+  const { log, state } = openOrRepair(durable);
   try {
-    await checkBeforeForcing(options, { initial: log.initial, state: state.reader }, seedUrls);
-    const forgotten = forceNewCluster(log, state.reader);
+    const known = await checkBeforeForcing(options, { initial: log.initial, state: state.reader }, seedUrls);
+    const forgotten = rewriteLog(options, durable, { log, state }, known);
     clearLostEntries(durable.dir);
     // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
     // after rewriting the log. Otherwise a crash could leave the new origin with the old log, which would lock this member out of its
     // cluster.
-    await writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
+    await writeOriginRecord(durable.dir, { origin: newOrigin(), forceFlagUsed: true });
     logger.warn("forced a new cluster that contains only this member", { "forgotten-members": forgotten });
   } finally {
     state.close();
     log.close();
   }
+}
+
+/** A sole voter cannot be replaced, so its damaged files are repaired. */
+function openOrRepair(durable: DurableOptions): Stores {
+  const { dir } = durable;
+  if (isCopy(dir)) repairSoleVoter(dir);
+  let stores: Stores | undefined;
+  try {
+    stores = openStores({ ...durable, onFatal: () => undefined });
+    assertFilesAgree({ initial: stores.log.initial, state: stores.state });
+    return stores;
+  } catch (error) {
+    stores?.state.close();
+    stores?.log.close();
+    if (!isDamage(error)) throw error;
+    // If forcing then fails, the repaired files must not start with their old revision.
+    const onRepair = ({ identity: { memberId } }: InitialState): void =>
+      void recordLostEntries({ dir, memberId, isManaged: false }, "entries-lost", error.message);
+    if (!repairSoleVoter(dir, onRepair)) throw error;
+    return openStores(durable);
+  }
+}
+
+/** If the directory is a copy of a sole voter's, which may have gone on writing, repairs it and raises the revision. */
+export async function recoverCopy(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
+  if (!isCopy(durable.dir) || !repairSoleVoter(durable.dir)) return;
+  const { log, state } = openStores(durable);
+  try {
+    const forgotten = rewriteLog(options, durable, { log, state }, 0);
+    // Otherwise the origin stays, so that members which the original has added since can still stop this one.
+    if (forgotten.length > 0) await writeOriginRecord(durable.dir, { origin: newOrigin() });
+    options.logger.warn(
+      "the data directory is a copy: raising the revision, because later writes to the original are missing",
+      {
+        revision: state.reader.revision(),
+        "forgotten-members": forgotten,
+      },
+    );
+  } finally {
+    state.close();
+    log.close();
+  }
+}
+
+/** Returns the IDs of the removed members. The skip is durable before the files count as originals. */
+function rewriteLog(
+  { clock }: BootstrapOptions,
+  { dir }: DurableOptions,
+  { log, state }: Stores,
+  known: number,
+): readonly bigint[] {
+  const tooOld = versionRefusal(memberVersion, state.reader.clusterVersion());
+  if (tooOld !== undefined) throw tooOld;
+  const forgotten = forceNewCluster(log, state, { known, nowMs: clock.wallMs() });
+  recordFileIdentity(dir);
+  return forgotten;
+}
+
+function newOrigin(): string {
+  return forcedOrigin(systemRandom.below(2 ** 32));
 }
 
 /**

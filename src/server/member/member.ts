@@ -2,6 +2,7 @@
  * Opens everything in a member except its client ports: the data directory, peer connections, Raft core, replica and watch hub. These parts
  * are opened in that order and closed in reverse.
  */
+
 import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../base/async/cancellation.js";
@@ -47,6 +48,7 @@ import {
   warnOfContradictedFlags,
 } from "./bootstrap.js";
 import { versionRefusal } from "./cluster-version.js";
+import { recordFileIdentity } from "./copy-evidence.js";
 import {
   assertFilesAgree,
   closeDurable,
@@ -54,7 +56,7 @@ import {
   type DurableOptions,
   prepareDurable,
 } from "./data-directory.js";
-import { force, forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
+import { force, forceOnce, peerAdmission, recordForceFlag, recoverCopy } from "./force-new-cluster.js";
 import { assertNoLostEntries, clearLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
 import { peerMovesIn } from "./peer-moves.js";
@@ -137,6 +139,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     if (tooOld !== undefined) throw tooOld;
     warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
     const origin = await updateOrigin(options, opened);
+    recordFileIdentity(opened.dir);
     assertNoLostEntries(memberPlace(options, opened));
     // The connections of removed members are rejected. The state identifies them only until the replica has been created.
     let removals: Pick<LocalReplica, "isRemoved"> = opened.durable.state.reader;
@@ -254,6 +257,7 @@ async function reopen(options: MemberOptions, opener: DurableOpener, dir: string
   const isRequested = options.known?.forcesNewCluster === true;
   if (isRequested || options.config.forceNewCluster)
     await (isRequested ? force : forceOnce)(bootstrapOptions(options), durableOptions(options, dir), seedUrls(options));
+  await recoverCopy(bootstrapOptions(options), durableOptions(options, dir));
   const durable = await opener.open(durableOptions(options, dir));
   // A member that joined but stopped before it received the member list must request the list again.
   const knowsMembers = durable.state.reader.members().length > 0;

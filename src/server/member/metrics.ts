@@ -132,6 +132,9 @@ export function readMetricsFrom(
   metrics.stateWalSizeBytes.readFrom(() => replica.stateWalBytes());
   metrics.debuggingMvccCurrentRevision.readFrom(() => state.revision());
   metrics.debuggingMvccCompactRevision.readFrom(() => state.compactRevision());
+  metrics.skippedRevisions.readFrom(() =>
+    state.skips().reduce((sum, { last, next }) => sum + (next > state.compactRevision() ? next - last : 0), 0),
+  );
   metrics.debuggingMvccWatchStreamTotal.readFrom(() => hub.stats().streams);
   metrics.debuggingMvccWatcherTotal.readFrom(() => hub.stats().watchers);
   metrics.debuggingMvccSlowWatcherTotal.readFrom(() => hub.stats().slowWatchers);

@@ -60,6 +60,7 @@ function describeCommand(body: CommandBody): string {
     case "auth":
       return body.value.op === undefined ? "auth:<>" : describeAuth(body.value.op);
     case "downgrade":
+    case "skipRevisions":
     case "trustSet":
     case "moved":
     case "memberAdd":

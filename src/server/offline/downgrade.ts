@@ -74,7 +74,13 @@ export function migrateDirectory(dataDir: string, release: string): string {
 }
 
 function assertClusterNotNewer(stateFile: string, target: string, release: string): void {
-  const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
+  // A restored cluster has no version until it starts, and skipped revisions will give it this one.
+  const clusterVersion = readState(
+    stateFile,
+    (reader) =>
+      reader.clusterVersion() ??
+      (reader.plannedSkip() !== undefined || reader.skips().length > 0 ? memberVersion : undefined),
+  );
   if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
   const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a member running ${release} cannot join`;
   throw new OfflineRefused(

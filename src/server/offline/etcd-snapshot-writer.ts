@@ -1,10 +1,12 @@
 /** Converts a litecd snapshot to a snapshot that etcdutl restores. The opposite direction is in etcd-backend.ts. */
+
 import { createHash } from "node:crypto";
 import { statSync, writeSync } from "node:fs";
 import { type Permission_Type, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
 import { writeAtomically } from "../../base/files/atomic-write.js";
 import { syncData } from "../../base/files/disk-sync.js";
+import { raisedRevision } from "../../base/revisions/revision-bump.js";
 import { withDescriptor } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth/auth-store.js";
 import type { StateReader } from "../state/types.js";
@@ -41,14 +43,23 @@ export async function convertToEtcd({ from, to, hashCheck }: Conversion): Promis
   await copyDatabase({ from, hashCheck, onProgress: undefined, prepare: () => undefined });
   return writeAtomically(to, ".part", async ({ tempPath }) =>
     withCheckedState(from, (reader) => {
-      withDescriptor(String(tempPath), "r+", (descriptor) => writeSnapshot(toBuckets(reader), descriptor));
+      const compactRevision = compactedThroughSkips(reader);
+      const buckets = toBuckets(reader, compactRevision);
+      withDescriptor(String(tempPath), "r+", (descriptor) => writeSnapshot(buckets, descriptor));
       return {
-        revision: reader.revision(),
+        revision: Math.max(reader.revision(), compactRevision),
         sizeBytes: statSync(String(tempPath)).size,
         hasTrust: reader.trustDocument() !== undefined,
       };
     }),
   );
+}
+
+/** etcd has no skipped revisions, and only a compaction makes it refuse them. */
+function compactedThroughSkips(reader: StateReader): number {
+  const planned = reader.plannedSkip();
+  if (planned !== undefined) return raisedRevision(Math.max(planned.known, reader.revision()), Date.now());
+  return Math.max(reader.compactRevision(), reader.skips().at(-1)?.next ?? -1);
 }
 
 function writeSnapshot(buckets: Buckets, descriptor: number): void {
@@ -69,11 +80,11 @@ function writeSnapshot(buckets: Buckets, descriptor: number): void {
 }
 
 /** The file has no storage version, so that every etcd from 3.4 on accepts it. A restore fills in the members. */
-function toBuckets(reader: StateReader): Buckets {
+function toBuckets(reader: StateReader, compactRevision: number): Buckets {
   const auth = reader.auth();
   // etcd takes its revision from the last change or from these entries, whichever is higher.
-  const compacted = Buffer.concat([int64(reader.compactRevision()), Buffer.from("_"), int64(0)]);
-  const compactions = reader.compactRevision() > 0 ? ["finishedCompactRev", "scheduledCompactRev"] : [];
+  const compacted = Buffer.concat([int64(compactRevision), Buffer.from("_"), int64(0)]);
+  const compactions = compactRevision > 0 ? ["finishedCompactRev", "scheduledCompactRev"] : [];
   const leases = reader.leases().map(({ id, ttlSeconds, remainingSeconds }): Entry => {
     return [
       int64(id),
@@ -91,7 +102,7 @@ function toBuckets(reader: StateReader): Buckets {
     return [Buffer.from(name), Role.encode(Role.fromPartial({ name: Buffer.from(name), keyPermission })).finish()];
   });
   return {
-    key: (add) => reader.forEachEtcdEntry((name, value) => add([Buffer.from(name), value])),
+    key: (add) => reader.forEachEtcdEntry(compactRevision, (name, value) => add([Buffer.from(name), value])),
     meta: sorted(compactions.map((name) => [Buffer.from(name), compacted])),
     lease: sorted(leases),
     auth: sorted([

@@ -1,6 +1,5 @@
 /** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
-export { bumpFor } from "../../base/revisions/revision-bump.js";
 export { boundNewSpace } from "../../runtime/v8-new-space.js";
 export type { Identity } from "../raft-log/types.js";
 export { createScratchDirectory } from "../sqlite/data-directory-files.js";

@@ -10,7 +10,8 @@ import type { Bootstrap, Identity } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";
 import { findDamage, migrateStateFile } from "../state/file/inspect-state-file.js";
-import { defaultBump, type RestoreStateOptions, RevisionLimit, restoreState } from "../state/file/restore.js";
+import { type RestoreStateOptions, type RevisionBump, restoreState } from "../state/file/restore.js";
+import { RevisionLimit } from "../state/kv/skipped-revisions.js";
 import type { Member } from "../state/types.js";
 import { lockContainingDirectory } from "./directory-lock.js";
 import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";
@@ -33,8 +34,8 @@ export interface RestoreOptions extends NewMember {
   /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
   readonly snapshot: string;
   readonly hashCheck: "check" | "skip";
-  /** Amount to add to the revision. If not 0, all history is also marked as compacted. "default" is as in `backup restore`. */
-  readonly bumpRevision: bigint | "default";
+  /** By default, the new cluster skips a margin of revisions. */
+  readonly bumpRevision: RevisionBump | undefined;
   /** Called with the number of bytes copied so far. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /** Aborts the restore. An aborted restore removes everything that it has written. */
@@ -107,15 +108,14 @@ export async function finishMember(
   target: NewDirectory,
   options: NewMember & Pick<RestoreOptions, "bumpRevision" | "signal"> & Pick<RestoreStateOptions, "timeline">,
 ): Promise<Identity> {
-  const { timeline, signal } = options;
+  const { timeline, signal, bumpRevision = { known: 0 } } = options;
   const { dir } = target;
-  const bumpRevision =
-    options.bumpRevision === "default" ? defaultBump({ dir, file: firstStateFile }) : options.bumpRevision;
   const { identity, members } = newCluster(options);
   await throwIfInterrupted(signal);
   const { clusterId } = identity;
   const digest = restoreState({ dir, file: firstStateFile, clusterId, members, bumpRevision, timeline });
-  const origin = timeline === undefined ? restoredOrigin(digest) : backupOrigin(digest, Number(bumpRevision));
+  const added = typeof bumpRevision === "bigint" ? Number(bumpRevision) : 0;
+  const origin = timeline === undefined ? restoredOrigin(digest) : backupOrigin(digest, added);
   await writeOriginRecord(dir, { origin });
   syncDirectory(dir);
   await throwIfInterrupted(signal);

@@ -230,7 +230,7 @@ function checkOrigin(from: MemberId, theirs: string | undefined, gate: Handshake
     isForcedOrigin(ours) || isForcedOrigin(theirs)
       ? "--force-new-cluster has split the cluster into two groups; stop the members of one group, " +
         "then add them to the other group with empty data directories"
-      : `${sameRestore} with the same --bump-revision; ` +
+      : `${sameRestore} with the same --bump-revision and --keep-revisions; ` +
         "alternatively, remove the member that has the wrong data, then add it again with an empty data directory";
   return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }

@@ -31,16 +31,21 @@ export interface OriginRecord {
 interface Digest {
   readonly revision: number;
   readonly hash: number;
+  readonly willSkip?: boolean;
 }
 
 /** Returns the origin of a cluster restored from a snapshot. It is derived from the revision and the hash of the restored state. */
-export function restoredOrigin({ revision, hash }: Digest): string {
-  return `snapshot-rev${revision}-${hash.toString(16).padStart(8, "0")}`;
+export function restoredOrigin(digest: Digest): string {
+  return `snapshot-rev${digest.revision}-${digestSuffix(digest)}`;
 }
 
 /** Like {@link restoredOrigin}, for a point of a continuous backup. It shows the restore's `--rev` and `--bump-revision`. */
-export function backupOrigin({ revision, hash }: Digest, bump: number): string {
-  return `${backupPrefix}rev${revision - bump}-bump${bump}-${hash.toString(16).padStart(8, "0")}`;
+export function backupOrigin(digest: Digest, bump: number): string {
+  return `${backupPrefix}rev${digest.revision - bump}-bump${bump}-${digestSuffix(digest)}`;
+}
+
+function digestSuffix({ hash, willSkip }: Digest): string {
+  return hash.toString(16).padStart(8, "0") + (willSkip === true ? "-raised" : "");
 }
 
 export function isBackupOrigin(origin: string | undefined): boolean {

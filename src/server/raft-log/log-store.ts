@@ -123,6 +123,16 @@ export function openLogDatabase({ dir, defersSync, smallPages, unsafeNoFsync }: 
   }
 }
 
+/** Discards all entries, so that the log continues at `base`. Only for a sole voter. */
+export function restartLog(database: Database, base: LogBase, term: number): void {
+  const { clear, putBase, putHard } = prepareStatements(database);
+  database.writeDurably(() => {
+    clear.run();
+    putBase.run(toBaseRow(base));
+    putHard.run(toHardRow({ term, vote: undefined, commit: base.firstIndex - 1 }));
+  });
+}
+
 /** The error for a data directory whose log has no identity. A restore writes the identity last. */
 export function noMemberData(dir: string): StorageRefused {
   const advice = "if a restore into it was killed, delete it and restore again";

@@ -203,6 +203,7 @@ export class SpaceController implements Quota {
       ...state.size(),
       nowMs: this.measuredMs,
       revision: state.revision(),
+      skips: state.skips(),
       tombstoneBytes: this.tombstoneBytes(),
       compactedRevision: maintenance.compactedRevision,
       isCompacting: maintenance.isCompacting,

@@ -20,6 +20,11 @@ export class StorageFailure extends Error {
   }
 }
 
+/** Whether the error shows that files are corrupt, or contradict each other. */
+export function isDamage(error: unknown): error is StorageFailure {
+  return error instanceof StorageFailure && (error.reason === "corrupt" || error.reason === "lostTail");
+}
+
 /** Why a data directory was not opened. Nothing was changed; an operator has to act. */
 export type RefusalReason =
   | "inUse"

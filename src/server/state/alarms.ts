@@ -121,6 +121,7 @@ function touchesData(body: CommandBody): boolean {
     case "memberUpdate":
     case "memberPromote":
     case "clusterVersionSet":
+    case "skipRevisions":
     case "timeMark":
     case "downgrade":
     case "trustSet":
@@ -152,6 +153,7 @@ export function needsSpace(body: CommandBody): boolean {
     case "memberUpdate":
     case "memberPromote":
     case "clusterVersionSet":
+    case "skipRevisions":
     case "timeMark":
     case "downgrade":
     case "trustSet":

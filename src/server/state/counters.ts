@@ -2,10 +2,13 @@
  * The state's counters: revision, compact revision, applied index and applied term. They are held in memory, and saved with each SQLite
  * commit.
  */
+
 import { invariant } from "../../base/invariant.js";
+import type { Skip } from "../../base/revisions/skips.js";
 import type { StateStore } from "./file/state-file-connection.js";
 import type { StateSource } from "./file/state-tables.js";
 import type { ReadableRevisions } from "./kv/range.js";
+import { readSkips } from "./kv/skipped-revisions.js";
 
 /** Revision of a store before its first write. */
 const firstRevision = 1;
@@ -13,6 +16,7 @@ const firstRevision = 1;
 const neverCompacted = -1;
 
 export interface CounterValues extends ReadableRevisions {
+  readonly skips: readonly Skip[];
   readonly appliedIndex: number;
   readonly appliedTerm: number;
 }
@@ -20,6 +24,7 @@ export interface CounterValues extends ReadableRevisions {
 export class Counters implements CounterValues {
   revision = firstRevision;
   compactRevision = neverCompacted;
+  skips: readonly Skip[] = [];
   appliedIndex = 0;
   appliedTerm = 0;
   #saved = { revision: firstRevision, appliedIndex: 0, appliedTerm: 0 };
@@ -32,6 +37,7 @@ export class Counters implements CounterValues {
     const before = { revision: this.revision, appliedIndex: this.appliedIndex };
     this.revision = meta.number("revision") ?? firstRevision;
     this.compactRevision = meta.number("compact_revision") ?? neverCompacted;
+    this.skips = readSkips(meta);
     this.appliedIndex = meta.number("applied_index") ?? 0;
     this.appliedTerm = meta.number("applied_term") ?? 0;
     // The revision is stored explicitly. It cannot be derived from the history, because compaction may delete the latest change.

@@ -7,6 +7,7 @@ import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/e
 import type { Moved } from "../../../proto/gen/internal/command.js";
 import type { KeyUsageRequest, KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import { invariant } from "../../base/invariant.js";
+import type { PlannedSkip, Skip } from "../../base/revisions/skips.js";
 import {
   type AccessRequest,
   type AuthSource,
@@ -27,6 +28,7 @@ import { keyUsage } from "./kv/key-usage.js";
 import { isLongRead } from "./kv/long-read-estimate.js";
 import { range, rangeChunk, storedRange } from "./kv/range.js";
 import { ResponseBudget } from "./kv/response-budget.js";
+import { readPlannedSkip } from "./kv/skipped-revisions.js";
 import { isReadOnly, readOnlyTxn } from "./kv/txn.js";
 import { estimateCost } from "./kv/txn-cost.js";
 import { assertScansFit, hasManyScans } from "./kv/txn-scans.js";
@@ -88,6 +90,14 @@ export class LocalReader implements StateReader {
 
   compactRevision(): number {
     return this.#counters.compactRevision;
+  }
+
+  skips(): readonly Skip[] {
+    return this.#counters.skips;
+  }
+
+  plannedSkip(): PlannedSkip | undefined {
+    return this.#store.read(() => readPlannedSkip(this.#store.tables.meta));
   }
 
   tombstoneBytes(revision: number): number {
@@ -279,8 +289,8 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => hashKv(this.#store, this.#counters, revision));
   }
 
-  forEachEtcdEntry(visit: (name: Uint8Array, value: Uint8Array) => void): void {
-    this.#store.read(() => forEachEtcdEntry(this.#store, this.#counters, visit));
+  forEachEtcdEntry(compactRevision: number, visit: (name: Uint8Array, value: Uint8Array) => void): void {
+    this.#store.read(() => forEachEtcdEntry(this.#store, { revision: this.revision(), compactRevision }, visit));
   }
 
   hashCompaction(compaction: Compaction): HashResult | undefined {

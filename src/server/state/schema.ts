@@ -27,6 +27,7 @@ const dictionaryTable = `CREATE TABLE dictionary(number INTEGER PRIMARY KEY, byt
  *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version. A cluster created with `litecd init`
  *   also has trust and trust_version. A cluster with continuous backup has backup_timeline. A cluster that has moved has
  *   moved, which is the member ID of its alarm in decimal, a space, and the destination. saved_bytes is the sum of `size` minus the length of `kv`.
+ *   skips and planned_skip are JSON; see kv/skipped-revisions.ts.
  * - `moment` (revision timestamps): each row covers the revisions from its `first` up to the next row's `first`. `time` is when those
  *   revisions were written, in Unix seconds (0 if unknown). Their author is either `user` or the expiry of `lease`. `doubt` is 1 if a clock
  *   was wrong or the time is unknown.
@@ -133,6 +134,12 @@ const addCompression: SchemaStep = {
   },
 };
 
+/** Version 7 allows skipped revisions. Lowering the cluster version has compacted them, so version 6 needs no record of them. */
+const addSkippedRevisions: SchemaStep = {
+  forward: () => undefined,
+  downMigration: { lastWithout: "3.9", back: (database) => database.exec("DELETE FROM meta WHERE k = 'skips'") },
+};
+
 /** A damaged key would be inserted at the wrong position, where no lookup notices it. A torn file can have a key in both tables. */
 function assertStagedKeysIntact(database: MigrationConnection): void {
   const fail = (problem: string): never => {
@@ -154,5 +161,5 @@ function readMeta(database: MigrationConnection, key: string): number | undefine
 export const stateSchema: Schema = {
   create: tables,
   oldest: 3,
-  steps: [addStagingTable, addTimestamps, addCompression],
+  steps: [addStagingTable, addTimestamps, addCompression, addSkippedRevisions],
 };

@@ -27,14 +27,17 @@
  * The file is named `state-<n>.db`. Defragmentation writes a new file with the next number, and so does installing a snapshot from the
  * leader. The Raft log's database, `raft.db`, stores the name of the current file. That name is updated in one durable transaction.
  */
+
 import type {
   Auth as AuthCommand,
   LeaseCheckpoint,
   LeaseGrant,
   LeaseRevoke,
+  SkipRevisions,
 } from "../../../proto/gen/internal/command.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
+import { allowsFeature } from "../../base/versions.js";
 import { decodeChange } from "../raft/membership.js";
 import type { Entry } from "../raft/types.js";
 import type { Alarms } from "./alarms.js";
@@ -42,6 +45,7 @@ import { applyAuth } from "./auth/auth-commands.js";
 import type { Auth } from "./auth/auth-store.js";
 import type { AuthChange } from "./auth/auth-types.js";
 import { authorize } from "./auth/permissions.js";
+import { removeTimeline } from "./backup-metadata.js";
 import type { StateHash } from "./checks/hash.js";
 import { type DecodedCommand, decodeCommand } from "./command-codec.js";
 import type { Counters } from "./counters.js";
@@ -50,6 +54,7 @@ import { compact } from "./kv/compaction-step.js";
 import { attachedKeys } from "./kv/key-pages.js";
 import { type Responder, ResponseBudget } from "./kv/response-budget.js";
 import { revisionChangesMax } from "./kv/revision-table.js";
+import { addSkip, readPlannedSkip } from "./kv/skipped-revisions.js";
 import { txn } from "./kv/txn.js";
 import {
   assertChangesFit,
@@ -196,8 +201,10 @@ export class CommandMachine {
     const { result, leases, auth, compaction } = this.#perform(command, { index, term }, writer);
     const changes = writer.changes;
     this.#retainedBytes += writer.retainedBytes;
-    if (changes !== undefined) times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
-    counters.revision = writer.revision;
+    if (changes !== undefined) {
+      times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
+      counters.revision = writer.revision;
+    }
     const applied = { index, term, request: command.request, result, changes, leases };
     if (auth === undefined && compaction === undefined) return reportApplied(applied, command.body, probe);
     const optionalEffects = {
@@ -237,7 +244,8 @@ export class CommandMachine {
     if (refusal !== undefined) return failedResult(counters.revision, refusal);
     const bytesMax = this.#responseBytesMax(command);
     const budget = bytesMax === undefined ? ResponseBudget.none() : new ResponseBudget(bytesMax);
-    const operations: Operations = { store, writer, hash, compactRevision: counters.compactRevision, budget };
+    const { compactRevision, skips } = counters;
+    const operations: Operations = { store, writer, hash, compactRevision, skips, budget };
     const hashBefore = hash.value;
     try {
       authorize(this.#parts, caller, body);
@@ -301,6 +309,9 @@ export class CommandMachine {
       case "clusterVersionSet":
         setClusterVersion(this.#parts, body.value);
         times.versionSet(store, counters.revision, body.value.version);
+        return allowsFeature(body.value.version, "skippedRevisions") ? emptyOutcome : this.#compactSkips();
+      case "skipRevisions":
+        this.#skip(body.value);
         return emptyOutcome;
       case "downgrade":
         downgrade(this.#parts, body.value);
@@ -330,6 +341,27 @@ export class CommandMachine {
     hash.record("compacted", counters.compactRevision);
     const compaction = { revision: counters.compactRevision, previous };
     return { response: { kind: "compact" }, leases: noLeases, compaction };
+  }
+
+  #skip(command: SkipRevisions): void {
+    const { store, counters, hash, times } = this.#parts;
+    const { meta } = store.tables;
+    if (command.next <= BigInt(counters.revision)) return;
+    // Neither the backup nor the timestamps may pass over the lost writes. A restore, which plans its skip, has seen to both.
+    if (readPlannedSkip(meta) === undefined) {
+      removeTimeline(meta);
+      times.gapBegan(store);
+    }
+    counters.skips = addSkip(meta, counters.revision, command);
+    counters.revision = Number(command.next);
+    hash.record("skipped", command.shared, command.next);
+  }
+
+  /** An older release knows only compactions, and would take a skip for damage. */
+  #compactSkips(): Outcome {
+    const { skips, compactRevision } = this.#parts.counters;
+    const next = skips.at(-1)?.next ?? compactRevision;
+    return next > compactRevision ? this.#compact(BigInt(next)) : emptyOutcome;
   }
 
   #auth(command: AuthCommand, index: number): Outcome {

@@ -8,6 +8,7 @@ import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/e
 import type { Command, Moved } from "../../../proto/gen/internal/command.js";
 import type { KeyUsageRequest, KeyUsageResponse } from "../../../proto/gen/litecd/space.js";
 import type { WireStatus } from "../../../proto/status.js";
+import type { PlannedSkip, Skip } from "../../base/revisions/skips.js";
 import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
@@ -296,6 +297,10 @@ export interface StateReader {
   revision(): number;
   /** Revision of the last compaction; -1 if there was none. */
   compactRevision(): number;
+  /** The revisions that restores and recoveries have skipped, including compacted ones. */
+  skips(): readonly Skip[];
+  /** Set from a restore until the first leader has raised the revision. */
+  plannedSkip(): PlannedSkip | undefined;
   /** The revision that physical compaction has reached on this member. All changes from there on are still stored. */
   sweptRevision(): number;
   /** Approximate size of a revision's tombstones, as far as they are committed and still stored. */
@@ -383,7 +388,7 @@ export interface StateReader {
   timestamp(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;
   /** Visits the history as etcd stores it, oldest first. `name` is valid only during the call. */
-  forEachEtcdEntry(visit: (name: Uint8Array, value: Uint8Array) => void): void;
+  forEachEtcdEntry(compactRevision: number, visit: (name: Uint8Array, value: Uint8Array) => void): void;
   /**
    * Computes the HashKV result at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the
    * required changes have already been deleted.

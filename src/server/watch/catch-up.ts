@@ -21,7 +21,7 @@ import { type Budget, costs, type Work, type WorkQueue } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
 export interface WatchSource {
-  readonly state: Pick<StateReader, "revision" | "compactRevision" | "sweptRevision" | "changesSince">;
+  readonly state: Pick<StateReader, "revision" | "compactRevision" | "skips" | "sweptRevision" | "changesSince">;
 }
 
 interface BlockChange {

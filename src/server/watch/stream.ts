@@ -161,8 +161,7 @@ export class WatchStream implements EventSink {
       options.onEnd?.();
       return;
     }
-    // A client of another restore would wait for its revision without any event. Revision 1 gives it a compaction error instead.
-    const startRevision = isFromOtherRestore(options.startRevision, revision) ? 1 : options.startRevision;
+    const { startRevision } = options;
     const watcher: Watcher = {
       id: options.watchId === 0n ? this.allocateId() : options.watchId,
       options,
@@ -175,6 +174,8 @@ export class WatchStream implements EventSink {
     this.host.tally.watchers += 1;
     this.updateSyncState(watcher);
     this.push({ kind: "created", watchId: watcher.id, revision });
+    const reloadAt = this.afterLostHistory(startRevision, revision);
+    if (reloadAt !== undefined) this.cancelAsCompacted(watcher, reloadAt);
   }
 
   /** Called instead of {@link create} to reject a request for lack of permission, or because of a limit. */
@@ -361,6 +362,14 @@ export class WatchStream implements EventSink {
     return watchId === allWatchersId || (watchId !== 0n && this.isIdInUse(watchId)) ? "duplicateId" : undefined;
   }
 
+  /** If a client that starts here may have seen writes that a restore or recovery has lost, returns the revision from which it can watch. */
+  private afterLostHistory(startRevision: number, head: number): number | undefined {
+    if (isFromOtherRestore(startRevision, head)) return head;
+    const { state } = this.host.source;
+    const skip = state.skips().find(({ shared, next }) => shared + 1 < startRevision && startRevision < next);
+    return skip && Math.max(skip.next, state.compactRevision());
+  }
+
   /** Returns the next watch ID, skipping IDs chosen by clients. An ID that was allocated automatically is never reused. */
   private allocateId(): bigint {
     while (this.isIdInUse(this.nextId)) this.nextId += 1n;
@@ -423,9 +432,13 @@ export class WatchStream implements EventSink {
 
   /** Reports a compaction just after the revision, because clients then read their keys again instead of resuming at that revision. */
   private cancelOversized(watcher: Watcher, revision: number, notAdded: NotAdded = "oversized"): void {
+    this.cancelAsCompacted(watcher, revision + 1, notAdded);
+  }
+
+  private cancelAsCompacted(watcher: Watcher, compactRevision: number, notAdded?: NotAdded): void {
     this.drop(watcher);
     this.compactedIds.add(watcher.id);
-    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, notAdded });
+    this.push({ kind: "compacted", watchId: watcher.id, compactRevision, ...(notAdded && { notAdded }) });
   }
 
   /** Cancels the watchers that need a compacted revision. */
@@ -435,9 +448,7 @@ export class WatchStream implements EventSink {
     for (const watcher of this.behindWatchers) {
       if (watcher.next >= compactRevision || (watcher.isDelayed === true && watcher.next >= state.sweptRevision()))
         continue;
-      this.drop(watcher);
-      this.compactedIds.add(watcher.id);
-      this.push({ kind: "compacted", watchId: watcher.id, compactRevision });
+      this.cancelAsCompacted(watcher, compactRevision);
     }
   }
 

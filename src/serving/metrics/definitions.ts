@@ -293,6 +293,10 @@ const definitions = {
   debuggingMvccKeysTotal: gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
   debuggingMvccCurrentRevision: gauge("etcd_debugging_mvcc_current_revision", "Current revision of the store."),
   debuggingMvccCompactRevision: gauge("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction."),
+  skippedRevisions: gauge(
+    "litecd_skipped_revisions",
+    "Revisions since the last compaction that a restore or recovery has skipped.",
+  ),
   debuggingMvccTotalPutSizeBytes: gauge(
     "etcd_debugging_mvcc_total_put_size_in_bytes",
     "Total size of the keys and values written by puts, in bytes.",

@@ -18,7 +18,7 @@ import { Member, litectl as program, residentLitecd } from "../../support/member
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
 import { onTerminal } from "../on-terminal.js";
-import { restoreFlags, run, runJson } from "../utl/filled-member.js";
+import { restoreFlags, run } from "../utl/filled-member.js";
 
 /** An encrypted backup that no test changes. */
 let backup: BackupFixture;
@@ -270,7 +270,7 @@ describe("backup restore", () => {
       "--at=2026-12-10T00:00:03.999Z",
       ...restoreFlags(member, [member]),
     );
-    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b2500000000\b/s);
+    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b1000000009\b/s);
     expect(text).toMatch(/rehearsal.*--output FILE/s);
     const init = ["bin/litecd.js", "init", "--no-serve", "--advertise=127.0.0.1", `--data-dir=${member.dataDir}`];
     expect(spawnSync(process.execPath, init).stderr.toString()).toContain("backup restore URL --output FILE");
@@ -281,8 +281,8 @@ describe("backup restore", () => {
       "ann\n",
       "found 1 leases\n0000000000000007\n",
     ]);
-    expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 2_500_000_001 } });
-    expect((await litectl(["get", "a", "--rev=5", at])).stderr).toContain("compacted");
+    expect(await run("get", "a", "--rev=5", at)).toBe("a\n2\n");
+    expect((await litectl(["get", "a", "--rev=1000000008", at])).stderr).toContain("compacted");
   });
 
   it("refuses a time whose second or millisecond has writes, and names the revisions around them", async () => {
@@ -334,12 +334,13 @@ describe("backup restore", () => {
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
     const argv = ["backup", "restore", backup.url, identity, `--output=${backup.path("out.db")}`];
-    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 2.9e9, output: backup.path("out.db") });
+    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 1e9 + 9, output: backup.path("out.db") });
     expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("already exists") });
     await using cluster = await ManagedCluster.empty(["--unsafe-no-fsync"]);
     await cluster.init(await cluster.allocate(), [`--snapshot=${backup.path("out.db")}`]);
     const { header, kvs } = await cluster.connect().raw.kv.range({ key: Buffer.from("z") });
-    expect([header?.revision, kvs.length]).toEqual([2_900_000_000n, 1]);
+    expect(header?.revision).toBeGreaterThanOrEqual(1_000_000_009n);
+    expect(kvs).toHaveLength(1);
   });
 
   it("needs a timeline if there are several, and raises the revision above all of them", async () => {
@@ -350,7 +351,7 @@ describe("backup restore", () => {
       128,
       expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}; cluster c1\n  ab00`),
     ]);
-    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 3.9e9 });
+    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 2e9 + 5 });
     rmSync(two.path("out.db"));
     const typings = [["enough):", "aa\r"]] as const;
     const { output } = await onTerminal([program.command, ...program.args, ...argv, "--bump-revision=0"], { typings });
@@ -405,7 +406,7 @@ describe("backup restore", () => {
         ...flags,
       );
     const same = (await restore("a", "a")).trimEnd().split("\n").at(-1)?.trim() ?? "";
-    expect(same).toBe("--timeline aaaaaaaaaaaaaaaa --rev 9 --bump-revision 2899999991");
+    expect(same).toBe("--timeline aaaaaaaaaaaaaaaa --rev 9");
     await own.writer.command({ $case: "leaseGrant", value: { id: 9n, ttlSeconds: 60n } }).ship();
     await restore("b", "b", ...same.split(" "));
     expect(await restore("b", "later")).toMatch(
@@ -450,7 +451,7 @@ describe("backup restore", () => {
     using own = await etcdBackup("etcd");
     expect(await own.restore()).toMatchObject({ revision: 2, timeMs: startMs, state: { keys: ["from=etcd"] } });
     await run("backup", "restore", own.url, `--output=${own.path("out.db")}`);
-    expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2.2e9, totalKey: 1 });
+    expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2, totalKey: 1 });
   });
 
   it("refuses a data directory that is not empty", async () => {

@@ -137,8 +137,10 @@ describe("snapshot convert", () => {
     await run("backup", "restore", folder.url, "--output", restored);
     await using etcd = await startEtcdFrom(restored, `${restored}.etcd`);
     await using theirs = createClient({ endpoints: etcd.endpoint });
-    const bumped = { revision: 2_500_000_000n, compactRevision: 2_500_000_000n };
-    expect(await describeStore(theirs)).toEqual({ ...(await describeStore(ours)), ...bumped });
+    const converted = await describeStore(theirs);
+    const { revision } = converted;
+    expect(revision).toBeGreaterThan(1_000_000_000n);
+    expect(converted).toEqual({ ...(await describeStore(ours)), revision, compactRevision: revision });
   });
 
   it("leaves out what an unfinished compaction has yet to delete", async () => {

@@ -98,7 +98,7 @@ export class Moving implements AsyncDisposable {
       await this.succeed(["snapshot", "convert", "--to=etcd", file, (file += ".etcd")]);
     for (const member of members) {
       const argv = ["snapshot", "restore", file, ...restoreFlags(member, members), "--initial-cluster-token=new"];
-      if (to === "litecd") await this.succeed(argv);
+      if (to === "litecd") await this.succeed([...argv, "--keep-revisions"]);
       else await promisify(execFile)(join(realEtcdDirectory, "etcdutl"), argv);
     }
     await Promise.all(members.map((member) => member.start()));

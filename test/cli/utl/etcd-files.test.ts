@@ -134,7 +134,8 @@ describe("a backup of etcd", () => {
     const flags = [...quickTicks, "--unsafe-no-fsync"];
     await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
     const { members } = cluster;
-    for (const member of members) await run("utl", "snapshot", "restore", snapshot, ...restoreFlags(member, members));
+    for (const member of members)
+      await run("utl", "snapshot", "restore", snapshot, "--keep-revisions", ...restoreFlags(member, members));
     await Promise.all(members.map((member) => member.start()));
     const [first, second, third] = cluster.endpoints as [string, string, string];
     expect(await dumpState(first, leaseId)).toEqual(await dumpState(etcd.endpoint, leaseId));

@@ -51,7 +51,7 @@ async function expectSnapshot(endpoint: string): Promise<void> {
 
 describe("snapshot restore", () => {
   it("creates a usable data directory with the snapshot's keys, revisions, leases and users", async () => {
-    await using member = await restored();
+    await using member = await restored("--keep-revisions");
     await expectSnapshot(member.endpoint);
     const { header, members } = await runJson(member.endpoint, "member", "list");
     const before = await runJson(source.member.endpoint, "member", "list");
@@ -62,7 +62,7 @@ describe("snapshot restore", () => {
   });
 
   it("creates a member that keeps later writes across a restart", async () => {
-    await using member = await restored();
+    await using member = await restored("--keep-revisions");
     await run("put", "more", "v", "--endpoints", member.endpoint);
     await member.end("SIGKILL");
     await member.start();
@@ -79,7 +79,7 @@ describe("snapshot restore", () => {
     });
     const { members } = cluster;
     for (const member of members) {
-      await run("utl", "snapshot", "restore", source.snapshot, ...restoreFlags(member, members));
+      await run("utl", "snapshot", "restore", source.snapshot, "--keep-revisions", ...restoreFlags(member, members));
     }
     await Promise.all(members.map((member) => member.start()));
     for (const { endpoint } of members) await expectSnapshot(endpoint);
@@ -111,8 +111,26 @@ describe("snapshot restore", () => {
     expect(await run("get", "foo", "--endpoints", member.endpoint)).toBe("foo\nbaz\n");
   });
 
-  it("accepts a state file from a data directory only with --skip-hash-check, since the file has no digest", async () => {
+  it("raises the revision by default, keeps the history, and ends a watch from a skipped revision", async () => {
     await using member = await restored();
+    const at = `--endpoints=${member.endpoint}`;
+    const { revision } = (await runJson(member.endpoint, "get", "foo"))["header"] as { revision: number };
+    expect(revision).toBeGreaterThan(1e9);
+    expect(await run("get", "foo", "--rev=4", at)).toBe("foo\nbar\n");
+    expect(await run("history", "foo", at)).toMatch(/baz.*bar|bar.*baz/s);
+    for (const start of [9, revision - 1, revision + 2e6])
+      expect((await litectl(["watch", "foo", `--rev=${start}`, at])).stderr).toContain("compacted");
+    expect((await litectl(["doctor", at])).stdout).not.toContain("revisions");
+  });
+
+  it("does not let utl migrate drop a raise that has yet to happen", async () => {
+    const dir = `--data-dir=${source.path("unstarted")}`;
+    await run("utl", "snapshot", "restore", source.snapshot, dir);
+    expect((await litectl(["utl", "migrate", dir, "--target-version=3.6"])).stderr).toContain("enable a downgrade");
+  });
+
+  it("accepts a state file from a data directory only with --skip-hash-check, since the file has no digest", async () => {
+    await using member = await restored("--keep-revisions");
     await member.end("SIGTERM");
     const file = `${member.dataDir}/member/state-1.db`;
     const flags = ["--data-dir", source.path("copied")];

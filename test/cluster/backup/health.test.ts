@@ -10,6 +10,7 @@ import { startProxiedS3 } from "../../support/backup/proxied-s3.js";
 import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
 import { hasS3Server } from "../../support/backup/s3-server.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
+import { copyAsDiskImage } from "../../support/files/disk-image.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
 import {
   BackupFolder,
@@ -56,7 +57,7 @@ async function rollBack(
   await member.start(flags);
   const { timeline } = await healthy(member);
   await member.end("SIGTERM");
-  cpSync(member.dataDir, copy, { recursive: true });
+  copyAsDiskImage(member.dataDir, copy);
   await member.start(flags);
   await change(member).then(() => healthy(member));
   await member.end("SIGTERM");
@@ -314,7 +315,7 @@ describe("members with different flags", () => {
     await using original = await startMember(folder);
     await using copy = await Member.create(residentLitecd, [...folder.flags, ...flags, "--name=drill"]);
     await original.end("SIGTERM");
-    cpSync(original.dataDir, copy.dataDir, { recursive: true });
+    copyAsDiskImage(original.dataDir, copy.dataDir);
     await copy.start();
     await addSnapshots(copy, 3);
     await expect.poll(() => copy.log, polling).toContain("in case this cluster is a copy");

@@ -2,6 +2,7 @@
  * Seeded sequences of rollbacks, clones, differing flags, store outages and leader changes. A healthy backup must restore the acknowledged
  * writes, and no restore may yield a state that never existed. Every write creates a new key, so the list of keys identifies a state.
  */
+
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { generateIdentity, identityToRecipient } from "age-encryption";
@@ -12,6 +13,7 @@ import { BackupRefused } from "../../../src/backup/format/errors.js";
 import { findBackupFaults } from "../../../src/backup/verdict.js";
 import { createClient } from "../../../src/client/index.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
+import { copyAsDiskImage } from "../../support/files/disk-image.js";
 import { Member, residentLitecd } from "../../support/member.js";
 import { isNightly, seeds } from "../../support/settings.js";
 import { BackupFolder, backupState, healthy, lead, polling, shortLog } from "./backup-folder.js";
@@ -64,7 +66,7 @@ it.each(runs)("restores what it reports: seed $seed, $size members", { timeout: 
   const copyPath = (number: number, { name }: Member) => join(folder.root, `copy-${number}-${name}`);
   const load = (number: number, member: Member) => {
     rmSync(member.dataDir, { recursive: true, force: true });
-    cpSync(copyPath(number, member), member.dataDir, { recursive: true });
+    copyAsDiskImage(copyPath(number, member), member.dataDir);
   };
   const stop = async () => {
     await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));

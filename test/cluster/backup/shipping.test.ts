@@ -13,6 +13,7 @@ import { s3Error } from "../../support/backup/s3-proxy.js";
 import { hasS3Server } from "../../support/backup/s3-server.js";
 import { settled } from "../../support/clients/leader.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
+import { copyAsDiskImage } from "../../support/files/disk-image.js";
 import { freePorts } from "../../support/free-ports.js";
 import { incompressible } from "../../support/incompressible.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
@@ -399,7 +400,7 @@ describe("a new timeline", () => {
     using folder = new BackupFolder();
     await using member = await startMember(folder, ["--backup-retention=1s", "--backup-snapshot-interval=1s"]);
     await member.end("SIGTERM");
-    cpSync(member.dataDir, join(member.directory, "copy"), { recursive: true });
+    copyAsDiskImage(member.dataDir, join(member.directory, "copy"));
     await member.start();
     await write(member, 5);
     const { timeline } = await caughtUp(member);

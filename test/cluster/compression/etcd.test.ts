@@ -63,7 +63,7 @@ it("gives etcd's responses and HashKV for compressed values, also in a restored 
 
   await using restored = await Member.create(litecd, flags);
   await using moved = await Member.create(etcdIn(realEtcdDirectory), flags);
-  await run("snapshot", "restore", saved, ...restoreFlags(restored, [restored]));
+  await run("snapshot", "restore", saved, "--keep-revisions", ...restoreFlags(restored, [restored]));
   const etcdutl = join(realEtcdDirectory, "etcdutl");
   await promisify(execFile)(etcdutl, ["snapshot", "restore", converted, ...restoreFlags(moved, [moved])]);
   await Promise.all([restored.start(), moved.start()]);

@@ -64,7 +64,13 @@ describe.each(releases)("the data of %s", (release) => {
   it("restores from a snapshot", async () => {
     using archive = Archive.unpack(release, "files");
     await using member = await Member.create(residentLitecd, flags);
-    await run("snapshot", "restore", archive.path("snapshot.db"), ...restoreFlags(member, [member]));
+    await run(
+      "snapshot",
+      "restore",
+      archive.path("snapshot.db"),
+      "--keep-revisions",
+      ...restoreFlags(member, [member]),
+    );
     await member.start();
     expect(await describeMember(member)).toEqual(archive.expected);
   });

@@ -32,12 +32,12 @@ it.each([
   // Timestamps are read from SQLite, so this request commits the put.
   expect((await client.moments("b", [revision])).size).toBe(1);
   await member.end("SIGKILL");
-  expect(plainView(member)).toEqual([6, []]);
+  expect(plainView(member)).toEqual([7, []]);
   const hashKv = () => litectl(["utl", "hashkv", member.dataDir]);
   const before = await hashKv();
   const converted = await litectl(["utl", command, "--data-dir", member.dataDir, ...flags]);
   expect(converted.exitCode).toBe(0);
-  expect(plainView(member)).toEqual([6, ["a", "b"]]);
+  expect(plainView(member)).toEqual([7, ["a", "b"]]);
   expect(await hashKv()).toMatchObject({ stdout: before.stdout, exitCode: 0 });
   await member.start();
   expect((await client.moments("b", [revision])).size).toBe(1);

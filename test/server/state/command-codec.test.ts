@@ -85,6 +85,7 @@ const commands: Named<CommandBody> = {
   auth: { op: { $case: "enable", value: {} } },
   timeMark: { seconds: 1_800_000_000n },
   moved: { alarmId: 7n, destination: "http://new:2379" },
+  skipRevisions: { shared: 5n, next: 2_000_000_000n },
   trustSet: { expectedVersion: 2n, document: "{}" },
 };
 

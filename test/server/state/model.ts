@@ -234,6 +234,7 @@ export class Model {
         return "";
       case "alarm":
       case "memberPublish":
+      case "skipRevisions":
       case "clusterVersionSet":
       case "timeMark":
       case "downgrade":

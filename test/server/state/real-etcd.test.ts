@@ -107,6 +107,7 @@ describe("a history applied to both litecd and a real etcd", () => {
       case "memberRemove":
       case "memberUpdate":
       case "memberPromote":
+      case "skipRevisions":
       case "clusterVersionSet":
       case "timeMark":
       case "downgrade":

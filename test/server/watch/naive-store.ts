@@ -37,6 +37,7 @@ export class NaiveStore {
       state: {
         revision: () => this.currentRevision,
         compactRevision: () => this.seenCompacted,
+        skips: () => [],
         sweptRevision: () => this.compacted,
         changesSince: (...request) => this.changesSince(...request),
       },

@@ -192,6 +192,7 @@ export function writeName(body: CommandBody): WriteName | undefined {
     case "compact":
     case "alarm":
     case "memberPublish":
+    case "skipRevisions":
     case "clusterVersionSet":
     case "timeMark":
     case "downgrade":

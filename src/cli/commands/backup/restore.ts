@@ -15,8 +15,8 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     "'litecd init --snapshot' or for 'snapshot restore' on each member.\n\n" +
     "Certificates that were revoked after the point stay revoked, and users that were deleted after it stay deleted.\n" +
     "Always prints the point that was reached. Check it: a backup whose newest objects were deleted looks like an idle cluster.\n\n" +
-    "The revision is raised above every revision in the backup, and the history is marked as compacted, so that clients notice\n" +
-    "the restore. --bump-revision=0 keeps both. Exits with code 2 if the store cannot be read.";
+    "The revision is raised above every revision in the backup, so that clients notice the restore. --bump-revision=0 keeps it.\n" +
+    "Exits with code 2 if the store cannot be read.";
   static override examples = [
     "litectl backup restore s3://bucket/prod --identity key.txt --data-dir new",
     "litectl backup restore s3://bucket/prod --identity key.txt --at 14:02 --output restored.db",
@@ -29,11 +29,11 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     ...newMemberFlags,
     "allow-uncertain": Flags.boolean({ summary: "restore even if the state may not be the requested one" }),
     "bump-revision": integer({
-      summary: "amount to add to the revision; by default 1000000000 or more, to reach a round number",
+      summary: "add exactly this amount to the revision, and mark all history as compacted",
       sign: "unsigned",
     }),
     "mark-compacted": Flags.boolean({
-      summary: "accepted as in 'snapshot restore'; a raised revision is always marked",
+      summary: "accepted as in 'snapshot restore'; implied by --bump-revision",
     }),
     output: Flags.string({ summary: "snapshot file to write instead of a data directory", default: "" }),
     "revive-credentials": Flags.boolean({
@@ -44,8 +44,10 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
   protected async execute({ args, flags }: Call<typeof BackupRestore>): Promise<void> {
     const url = backupUrl("backup restore", args);
     const bumpRevision = this.given.has("bump-revision") ? flags["bump-revision"] : undefined;
-    if (this.given.has("mark-compacted") && flags["mark-compacted"] === (bumpRevision === 0n))
-      throw badArguments("the history is marked as compacted exactly if the revision is raised: omit --mark-compacted");
+    if (this.given.has("mark-compacted") && flags["mark-compacted"] === ((bumpRevision ?? 0n) === 0n))
+      throw badArguments(
+        "the history is marked as compacted exactly if --bump-revision is above 0: omit --mark-compacted",
+      );
     const destination = this.given.has("output") ? this.outputFile(flags.output) : parseNewMember(flags);
     const printer = await this.reportPrinter();
     const { parseTarget } = await import("../../backup/backup-source.js");

@@ -92,14 +92,14 @@ async function hash(cluster: MovingCluster, revision: bigint): Promise<number | 
   return (await ignoreError(ignoreError(response, "Compacted"), "FutureRev"))?.hash;
 }
 
-/** A restore that raises the revision also compacts up to it. */
+/** A restore that raises the revision leaves the revisions below it unreadable. */
 async function isBumped(destination: MovingCluster, sourceRevision: bigint): Promise<boolean> {
   return (await destination.compactRevision()) > sourceRevision;
 }
 
 function bumpedCopy(revision: bigint): NotACopy {
   return new NotACopy(
-    `the destination is at revision ${revision}, ahead of the source, as after a restore that raises the revision. For a move, pass --keep-revisions to 'litecd init', and no --bump-revision to 'snapshot restore'`,
+    `the destination is at revision ${revision}, ahead of the source, as after a restore that raises the revision. For a move, restore it again, and pass --keep-revisions to 'litecd init' or 'litectl snapshot restore'`,
   );
 }
 

@@ -27,7 +27,7 @@ export class MovingCluster {
   readonly session: Session;
   readonly raw: RawClient;
   readonly fence: Fence;
-  private compacted = 1n;
+  private compacted = 0n;
 
   constructor(session: Session) {
     this.session = session;
@@ -54,12 +54,15 @@ export class MovingCluster {
     return (await this.header(options))?.revision ?? 0n;
   }
 
-  /** Returns the oldest revision that can be read. Only HashKV reports it, at the cost of reading all keys, so this is a binary search. */
+  /**
+   * Returns the oldest revision that can be read. Only HashKV reports it, at the cost of reading all keys, so this is a binary search.
+   * The first search also passes the revisions that a restore has skipped, because they far outnumber the others.
+   */
   async compactRevision(): Promise<bigint> {
     const isReadable = async (revision: bigint): Promise<boolean> =>
       (await ignoreError(this.raw.kv.range({ key: firstKey, revision, countOnly: true }, this.call()), "Compacted")) !==
       undefined;
-    if (await isReadable(this.compacted)) return this.compacted;
+    if (this.compacted > 0n && (await isReadable(this.compacted))) return this.compacted;
     let [low, high] = [this.compacted + 1n, await this.revision()];
     while (low < high) {
       const middle = (low + high) / 2n;

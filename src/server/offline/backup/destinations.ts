@@ -13,7 +13,8 @@ import { createScratchDirectory, firstStateFile, syncDirectory, syncFile } from 
 import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { hasWal } from "../../sqlite/read-offline.js";
 import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
-import { RevisionLimit, raiseRevision } from "../../state/file/restore.js";
+import { type RevisionBump, raiseRevision } from "../../state/file/restore.js";
+import { RevisionLimit } from "../../state/kv/skipped-revisions.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
 import { finishMember, type NewMember, throwIfInterrupted } from "../snapshot-restore.js";
@@ -21,13 +22,13 @@ import { rebuildWithRevocations } from "./later-revocations.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
 export interface RestoreRequest extends BackupRequest {
-  /** Returns the amount to add to the restored revision. Unless it is 0, all history is also marked as compacted. */
-  readonly bump: (point: ReachedPoint) => bigint;
+  /** Returns how to raise the restored revision. */
+  readonly bump: (point: ReachedPoint) => RevisionBump;
 }
 
 export interface RestoredBackup {
   readonly point: ReachedPoint;
-  readonly bumpRevision: bigint;
+  readonly bumpRevision: RevisionBump;
 }
 
 /** Creates the data directory for one member of a new cluster. The state is rebuilt in place, so it is never copied. */
@@ -62,7 +63,7 @@ export async function restoreBackupToFile(request: RestoreRequest, path: string)
     const point = await rebuildWithRevocations(dir, request, "file");
     request.onProgress?.({ step: "finish" });
     const bumpRevision = request.bump(point);
-    if (bumpRevision > 0n) raiseRevision({ dir, file: firstStateFile, bumpRevision });
+    if (bumpRevision !== 0n) raiseRevision({ dir, file: firstStateFile, bumpRevision });
     const file = closedStateFile(dir);
     leaveWalMode(file);
     await appendDigest(file, request.signal);

@@ -1,4 +1,5 @@
 /** Chooses the revisions to compact to: by the configured retention, and earlier if space runs low. */
+import { countBack, type Skip } from "../../../base/revisions/skips.js";
 import { clearShare } from "./limits.js";
 import type { AutoCompactionRule, Usage } from "./sample.js";
 
@@ -58,14 +59,15 @@ export class Retention {
   }
 
   /** Returns the revision to compact to now, if any. */
-  due(nowMs: number, revision: number): number | undefined {
+  due(nowMs: number, revision: number, skips: readonly Skip[] = []): number | undefined {
     const { rule, ages, last, stepMs } = this;
     let target: number | undefined;
     if (rule.kind === "periodic" && ages.add({ atMs: nowMs, revision }, stepMs)) {
       if (nowMs - last.atMs >= stepMs * samplesPerInterval) target = ages.oldEnoughAt(nowMs);
     } else if (rule.kind === "revision" && nowMs - this.checkedMs >= stepMs) {
       this.checkedMs = nowMs;
-      if (revision > rule.retentionRevisions) target = revision - rule.retentionRevisions;
+      const oldest = countBack(skips, revision, rule.retentionRevisions);
+      if (oldest > 0) target = oldest;
     }
     return target === last.revision ? undefined : target;
   }

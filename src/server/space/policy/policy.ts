@@ -139,7 +139,7 @@ export class SpacePolicy {
 
   decide(usage: Usage): Decisions {
     const decisions = this.isAutomatic ? this.maintain(usage) : this.checkQuota(usage);
-    const revision = this.retention.due(usage.nowMs, usage.revision);
+    const revision = this.retention.due(usage.nowMs, usage.revision, usage.skips);
     if (revision !== undefined && usage.isLeader) decisions.compact = { revision, reason: "retention" };
     const freeBytes = usage.allocatedBytes - usage.inUseBytes;
     if (!usage.isDefragmenting && freeBytes >= (this.startupFreeBytes ?? Infinity)) decisions.defragment = "startup";

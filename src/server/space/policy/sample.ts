@@ -1,5 +1,7 @@
 /** The inputs of the space policy: its settings, and one measurement of the member. */
+
 import type { SpaceAnswer } from "../../../../proto/gen/internal/peer.js";
+import type { Skip } from "../../../base/revisions/skips.js";
 import type { Alarm, StateSize } from "../../state/types.js";
 import type { DiskSpace } from "./disk-thresholds.js";
 
@@ -48,6 +50,7 @@ export interface PeerSample {
 export interface SpaceSample extends StateSize {
   readonly nowMs: number;
   readonly revision: number;
+  readonly skips?: readonly Skip[];
   /** The compact revision up to which rows have been deleted. */
   readonly compactedRevision: number;
   /**

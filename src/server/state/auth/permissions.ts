@@ -54,6 +54,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     // Only members propose these commands, and never on behalf of a client.
     case "memberPublish":
     case "clusterVersionSet":
+    case "skipRevisions":
     case "timeMark":
     case "trustSet":
     case "leaseCheckpoint":

@@ -6,12 +6,14 @@
  * change must be referenced exactly once: by the next change of the same key, or by the key's row. Instead of following each reference, the
  * check computes two order-independent hashes and compares them. One hash covers all changes, and the other covers all references.
  */
+
 import { crc32, type KeyRow } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { SnapshotTables, type StateTables } from "../file/state-tables.js";
 import { type KeyRef, keyColumns, type StoredKeyRow } from "../index/key-table.js";
 import { decodePair, decodeStored, plainPairBytes } from "../kv/key-value-codec.js";
-import { follows, idMax, revisionId, revisionOf, type StoredRevision } from "../kv/revision-table.js";
+import { idMax, revisionId, revisionOf, type StoredRevision } from "../kv/revision-table.js";
+import { follows, lastWritten } from "../kv/skipped-revisions.js";
 import { contiguousHistoryStart } from "../kv/watch-history.js";
 
 /**
@@ -93,7 +95,7 @@ export function checkCounters({ meta, marks, timestamps, revisions }: StateTable
   assertConsistent(revisionOf(last) <= revision, () =>
     beyondRevisionMessage("it contains a change at", revisionOf(last), revision),
   );
-  const newest = revisionId(revision, 0);
+  const newest = revisionId(lastWritten(meta, revision), 0);
   assertConsistent(
     newest < contiguousFrom || last >= newest,
     () => `its history has no change at the current revision ${revision}`,
@@ -140,7 +142,7 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
 
 /** Returns the bytes that compression saves. */
 function checkChanges(
-  { revisions }: StateTables,
+  { revisions, meta }: StateTables,
   bounds: HistoryBounds,
   balance: ReferenceBalance,
   decode: typeof decodePair,
@@ -150,7 +152,7 @@ function checkChanges(
   // A damaged id can be negative.
   for (const { id, previous, kv } of revisions.between(-idMax - 1n, idMax)) {
     if (id >= bounds.contiguousFrom) {
-      assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
+      assertConsistent(follows(meta, id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
       preceding = id;
     }
     const { key, version } = decode(kv);

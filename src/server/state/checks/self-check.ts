@@ -12,13 +12,15 @@
  *
  * A pass also inflates every value, and ends with the check that a restore runs, so a member that passes gives snapshots that restore.
  */
+
 import type { KeyRow } from "../../sqlite/checksum.js";
 import type { CheckStep } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import type { KeyRef } from "../index/key-table.js";
 import { decodeKey, decodePair, decodeStored } from "../kv/key-value-codec.js";
-import { follows, revisionOf, type StoredRevision } from "../kv/revision-table.js";
+import { revisionOf, type StoredRevision } from "../kv/revision-table.js";
+import { follows } from "../kv/skipped-revisions.js";
 import type { Repairs } from "../types.js";
 import {
   assertConsistent,
@@ -163,7 +165,7 @@ export class SelfCheck {
     let bytes = 0;
     for (const row of rows) {
       const preceding = this.#change < bounds.contiguousFrom ? bounds.contiguousFrom - 1n : this.#change;
-      const isNext = row.id < bounds.contiguousFrom || follows(row.id, preceding);
+      const isNext = row.id < bounds.contiguousFrom || follows(this.#source.tables.meta, row.id, preceding);
       assertConsistent(isNext, () => `its history has a gap before revision ${revisionOf(row.id)}`);
       bytes += row.kv.length + this.#checkLinks(row, bounds);
       this.#change = row.id;

@@ -1,11 +1,15 @@
 /** Offline rewrites of the Raft log, for `--force-new-cluster` and for downgrading to an older litecd. */
+import { DowngradeRequest_DowngradeAction as Action } from "../../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../../base/invariant.js";
+import { memberVersion } from "../../../base/versions.js";
 import { decodeChange, encodeChange } from "../../raft/membership.js";
 import type { Entry, MemberId, Membership, MembershipChange } from "../../raft/types.js";
 import type { InitialState, LogBatch, LogStore } from "../../raft-log/types.js";
 import { StorageRefused } from "../../sqlite/storage-errors.js";
+import { serverCaller } from "../auth/auth-types.js";
 import { decodeCommand, encodeCommand } from "../command-codec.js";
-import type { CommandBody, Member, StateReader } from "../types.js";
+import { skipCommand } from "../kv/skipped-revisions.js";
+import type { CommandBody, Member, State } from "../types.js";
 
 /**
  * Makes this member the only member of its cluster, after the other members have been permanently lost. The necessary membership changes
@@ -13,18 +17,22 @@ import type { CommandBody, Member, StateReader } from "../types.js";
  * old leader may have committed them and responded to clients. After a crash, the stored commit index and the state both lag behind
  * acknowledged writes.
  *
+ * The same batch raises the revision above `known`, the highest that another copy is known to have reached. It also ends a downgrade, because
+ * an older release could not apply that command.
+ *
  * The changes are appended durably, and the whole log is marked as committed. `log` and `state` must be freshly opened and unused. Reopen
- * the log afterwards, because `log.initial` is then stale. The function is idempotent. Returns the IDs of the removed members. Throws
- * StorageRefused `notInitialized` if this member was removed or has not received the cluster's state yet.
+ * the log afterwards, because `log.initial` is then stale. The function can be repeated. Returns the IDs of the removed members. Throws
+ * RevisionLimit, or StorageRefused `notInitialized` if this member was removed or has not received the cluster's state yet.
  */
 export function forceNewCluster(
   log: LogStore,
-  state: Pick<StateReader, "appliedIndex" | "isRemoved">,
+  state: Pick<State, "reader" | "apply">,
+  { known, nowMs }: { readonly known: number; readonly nowMs: number },
 ): readonly MemberId[] {
   const { initial } = log;
   const self = initial.identity.memberId;
-  if (state.isRemoved(self)) throw refusalError(wasRemoved);
-  const retained = entriesToKeep(initial, state.appliedIndex());
+  if (state.reader.isRemoved(self)) throw refusalError(wasRemoved);
+  const retained = entriesToKeep(initial, state.reader.appliedIndex());
   const membership = retained.reduce(membershipAfter, initial.membership);
   const isLearner = membership.learners.includes(self);
   if (membership.voters.length === 0) throw refusalError("has not received the state of its cluster yet");
@@ -34,8 +42,26 @@ export function forceNewCluster(
   // If this member is a learner, promote it before removing the others, because a configuration must always have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
   changes.push(...others.map((member): MembershipChange => ({ op: "remove", member })));
-  log.append(forcedBatch(initial, retained, changes));
+  // The old cluster may have replaced the entries that are not committed, unless it had no other voter.
+  const wasAlone = !isLearner && membership.voters.length === 1;
+  const committed = retained.filter(({ index }) => wasAlone || index <= initial.hardState.commit);
+  const appliedIndex = state.reader.appliedIndex();
+  state.apply(committed.filter(({ index }) => index > appliedIndex));
+  const shared = state.reader.revision();
+  // The other members may have served a restored cluster whose skip this member has not applied.
+  const unapplied = [state.reader.plannedSkip()?.known ?? 0, ...retained.slice(committed.length).flatMap(skipsTo)];
+  const commands: CommandBody[] = [
+    { $case: "downgrade", value: { action: Action.CANCEL, version: "" } },
+    { $case: "clusterVersionSet", value: { version: memberVersion } },
+    skipCommand({ shared, known: Math.max(known, shared + retained.length, ...unapplied) }, nowMs),
+  ];
+  log.append(forcedBatch(initial, retained, changes, commands));
   return others;
+}
+
+function skipsTo({ kind, data }: Entry): readonly number[] {
+  const body = kind === "command" ? decodeCommand(data).body : undefined;
+  return body?.$case === "skipRevisions" ? [Number(body.value.next)] : [];
 }
 
 const wasRemoved = "was removed from its cluster";
@@ -104,14 +130,16 @@ function forcedBatch(
   initial: InitialState,
   retained: readonly Entry[],
   changes: readonly MembershipChange[],
+  commands: readonly CommandBody[],
 ): LogBatch {
   const { identity, hardState, firstIndex } = initial;
   const last = retained.at(-1)?.index ?? firstIndex - 1;
   const term = hardState.term + 1;
-  const entries = changes.map((change, at): Entry => {
-    const command = encodeCommand(forcedRequest, toCommand(change));
-    return { index: last + 1 + at, term, kind: "change", data: encodeChange(change, command) };
-  });
+  const encode = (body: CommandBody): Uint8Array => encodeCommand(forcedRequest, body, serverCaller);
+  const entries = [
+    ...changes.map((change) => ({ kind: "change", data: encodeChange(change, encode(toCommand(change))) }) as const),
+    ...commands.map((body) => ({ kind: "command", data: encode(body) }) as const),
+  ].map((entry, at): Entry => ({ ...entry, index: last + 1 + at, term }));
   const dropped = retained.length < initial.entries.length;
   return {
     hardState: { term, vote: identity.memberId, commit: last + entries.length },

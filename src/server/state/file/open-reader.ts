@@ -132,6 +132,10 @@ class LazyCounters implements CounterValues {
     if (this.#isStale) this.refresh();
     return this.#committed.compactRevision;
   }
+  get skips(): CounterValues["skips"] {
+    if (this.#isStale) this.refresh();
+    return this.#committed.skips;
+  }
   get appliedIndex(): number {
     return this.#current.appliedIndex;
   }

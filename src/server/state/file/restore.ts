@@ -1,21 +1,19 @@
 /** Turns the state file of a litecd snapshot into that of a new cluster. */
 
-import { bumpFor } from "../../../base/revisions/revision-bump.js";
 import { crc32 } from "../../sqlite/checksum.js";
 import { removeTimeline } from "../backup-metadata.js";
 import { hashAll, hashMetadata } from "../checks/hash.js";
 import { compact } from "../kv/compaction-step.js";
+import { assertRaiseFits, planSkip, readPlannedSkip } from "../kv/skipped-revisions.js";
 import { openGap } from "../time/history-gaps.js";
 import type { Member } from "../types.js";
 import { StateStore } from "./state-file-connection.js";
 
-/** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
-export const revisionMax = 2 ** 43 - 1;
-
-/** Thrown if a revision bump would exceed the maximum revision. */
-export class RevisionLimit extends Error {
-  override readonly name = "RevisionLimit";
-}
+/**
+ * How a restore raises the revision. An amount is added as by etcdutl, which marks all history as compacted, and 0 keeps the revision.
+ * Otherwise the new cluster skips the revisions up to `known` and a margin, and keeps the history; see kv/skipped-revisions.ts.
+ */
+export type RevisionBump = bigint | { readonly known: number };
 
 export interface RestoreStateOptions {
   readonly dir: string;
@@ -23,11 +21,7 @@ export interface RestoreStateOptions {
   readonly file: string;
   readonly clusterId: bigint;
   readonly members: readonly Member[];
-  /**
-   * Amount to add to the revision. All history up to the new revision is then marked as compacted. As a result, a watcher that is ahead of
-   * the snapshot gets a compaction error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
-   */
-  readonly bumpRevision: bigint;
+  readonly bumpRevision: RevisionBump;
   /**
    * The timeline, if the state comes from a continuous backup. A timeline has one initial state, and the rolling hash covers every later
    * change, so the digest then does not need to read the keys.
@@ -41,6 +35,7 @@ export interface RestoreStateOptions {
 export interface RestoredDigest {
   readonly revision: number;
   readonly hash: number;
+  readonly willSkip: boolean;
 }
 
 /**
@@ -50,28 +45,14 @@ export interface RestoredDigest {
  */
 export function restoreState(options: RestoreStateOptions): RestoredDigest {
   return withStore(options, (store) => {
-    assertBumpFits(store, options.bumpRevision);
     store.writeDurably(() => rewrite(store, options));
     return store.read(() => digest(store, options.timeline));
   });
 }
 
-/** Returns the amount for a restore that was given none. It is 0 for a file from {@link raiseRevision}, which no cluster has served. */
-export function defaultBump(options: Pick<RestoreStateOptions, "dir" | "file">): bigint {
-  return withStore(options, (store) =>
-    store.read(() => {
-      const revision = store.tables.meta.number("revision") ?? 1;
-      return store.tables.meta.text("raised_to") === `${revision}` ? 0n : bumpFor(revision);
-    }),
-  );
-}
-
-/** Bumps the revision as {@link restoreState} does, and records that for {@link defaultBump}. Throws the same errors. */
+/** Raises the revision of a snapshot file as {@link restoreState} does, and throws the same errors. */
 export function raiseRevision(options: Pick<RestoreStateOptions, "dir" | "file" | "bumpRevision">): void {
-  withStore(options, (store) => {
-    assertBumpFits(store, options.bumpRevision);
-    store.write(() => store.tables.meta.putText("raised_to", `${bump(store, Number(options.bumpRevision))}`));
-  });
+  withStore(options, (store) => store.write(() => bump(store, options.bumpRevision)));
 }
 
 function withStore<T>({ dir, file }: Pick<RestoreStateOptions, "dir" | "file">, work: (store: StateStore) => T): T {
@@ -86,12 +67,6 @@ function withStore<T>({ dir, file }: Pick<RestoreStateOptions, "dir" | "file">, 
   }
 }
 
-function assertBumpFits(store: StateStore, by: bigint): void {
-  const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
-  if (BigInt(revision) + by <= BigInt(revisionMax)) return;
-  throw new RevisionLimit(`cannot raise revision ${revision} by ${by}: the maximum revision is ${revisionMax}`);
-}
-
 /**
  * Computes the digest of a restored state. The result for a given snapshot must never change, because the members of one cluster may be
  * restored by different versions of litectl.
@@ -101,7 +76,7 @@ function digest(store: StateStore, timeline: string | undefined): RestoredDigest
   const revision = meta.number("revision") ?? 1;
   const readable = { revision, compactRevision: meta.number("compact_revision") ?? -1 };
   const hash = timeline === undefined ? hashAll(store, readable) : hashMetadata(store, readable, crc32(timeline));
-  return { revision, hash };
+  return { revision, hash, willSkip: readPlannedSkip(meta) !== undefined };
 }
 
 function rewrite(store: StateStore, { clusterId, members, bumpRevision }: RestoreStateOptions): void {
@@ -113,7 +88,6 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   // The new members negotiate their own cluster version.
   tables.meta.removeText("cluster_version");
   tables.meta.removeText("downgrade_target");
-  tables.meta.removeText("raised_to");
   // The new cluster must not continue the old cluster's backup.
   removeTimeline(tables.meta);
   // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
@@ -123,14 +97,22 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   for (const alarm of tables.alarms.all()) tables.alarms.remove(alarm);
   for (const member of members) tables.members.put(member);
   openGap(tables.meta);
-  if (bumpRevision > 0n) bump(store, Number(bumpRevision));
+  bump(store, bumpRevision);
+  tables.meta.removeText("raised_to");
 }
 
-/** Returns the new revision. */
-function bump(store: StateStore, by: number): number {
+function bump(store: StateStore, by: RevisionBump): void {
   const { meta } = store.tables;
-  const revision = (meta.number("revision") ?? 1) + by;
+  const before = meta.number("revision") ?? 1;
+  if (typeof by !== "bigint") {
+    // A file whose revision the operator has chosen is not raised again.
+    if (meta.text("raised_to") !== `${before}`) planSkip(meta, by.known);
+    return;
+  }
+  if (by === 0n) return meta.removeText("planned_skip");
+  assertRaiseFits(before, by);
+  const revision = before + Number(by);
   meta.putNumber("revision", revision);
+  meta.putText("raised_to", `${revision}`);
   compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
-  return revision;
 }

@@ -43,7 +43,7 @@ export type MetaNumber =
   | "merge_revision"
   | "lag_checksum";
 
-/** `raised_to` exists only in a file from `backup restore`, and is the revision that the restore set. */
+/** `raised_to` exists only in a file from `backup restore --bump-revision`, and is the revision that the restore set. */
 type MetaText =
   | "cluster_version"
   | "downgrade_target"
@@ -51,6 +51,8 @@ type MetaText =
   | "trust"
   | "backup_timeline"
   | "raised_to"
+  | "skips"
+  | "planned_skip"
   | "moved";
 
 interface MetaRow {

@@ -5,8 +5,8 @@ import type { User } from "../auth/auth-types.js";
 import { compact } from "../kv/compaction-step.js";
 import { encodePair, type Pair, toKeyValue, tombstonePair } from "../kv/key-value-codec.js";
 import { revisionChangesMax, revisionId } from "../kv/revision-table.js";
+import { revisionMax } from "../kv/skipped-revisions.js";
 import type { Lease } from "../types.js";
-import { revisionMax } from "./restore.js";
 import { StateStore } from "./state-file-connection.js";
 
 /** A change to import. `position` is its index within its revision. */

@@ -2,12 +2,14 @@
  * The record of how far the key index lags behind the history. It is stored in `meta`, in the same transaction as the index rows that it
  * describes. The memtables can be rebuilt from this record and the tail of `rev`.
  */
+
 import { crc32 } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { MetaTable } from "../file/small-tables.js";
 import { decodeStored } from "../kv/key-value-codec.js";
-import { follows, type RevisionTable, revisionId, revisionOf } from "../kv/revision-table.js";
+import { type RevisionTable, revisionId, revisionOf } from "../kv/revision-table.js";
+import { follows, lastWritten } from "../kv/skipped-revisions.js";
 import type { KeyChange } from "./memtable.js";
 
 export interface IndexLag {
@@ -66,13 +68,17 @@ export function writeLag({ meta }: LagSource, before: IndexLag | undefined, lag:
 }
 
 /** Yields the changes after revision `after`, up to revision `through`. Throws StorageFailure `corrupt` if any of them is missing. */
-export function* changesBetween(revisions: RevisionTable, after: number, through: number): Generator<KeyChange> {
+export function* changesBetween(
+  { meta, revisions }: Pick<LagSource, "meta" | "revisions">,
+  after: number,
+  through: number,
+): Generator<KeyChange> {
   let preceding = revisionId(after + 1, 0) - 1n;
   for (const { id, previous, deleted, kv } of revisions.between(preceding + 1n, revisionId(through + 1, 0))) {
-    if (!follows(id, preceding)) revisions.missing(preceding + 1n);
+    if (!follows(meta, id, preceding)) revisions.missing(preceding + 1n);
     preceding = id;
     const { key, createRevision, version, lease } = decodeStored(kv);
     yield { key, row: { id, createRevision, version, lease, dead: deleted }, previous, pairBytes: kv.length };
   }
-  if (revisionOf(preceding) < through) revisions.missing(revisionId(through, 0));
+  if (revisionOf(preceding) < lastWritten(meta, through)) revisions.missing(revisionId(through, 0));
 }

@@ -120,7 +120,7 @@ export class RecentReader {
     for (let bytes = 2 ** 20; !loaded.has(name); bytes *= 8) {
       const table = new Memtable(new ArrayBuffer(bytes));
       table.claim({ file: this.#file, position: after });
-      if (loadAll(table, changesBetween(this.#parts.revisions, after, through))) loaded.set(name, table);
+      if (loadAll(table, changesBetween(this.#parts, after, through))) loaded.set(name, table);
     }
     return loaded.get(name) as Memtable;
   }

@@ -105,14 +105,14 @@ export class RecentWriter {
 
   /** Passes the changes that the index lacks to `add`, and resumes the merge. Stops and returns false as soon as `add` does. */
   #replay(add: (change: KeyChange) => boolean): boolean {
-    const { meta, revisions } = this.#parts;
+    const parts = this.#parts;
     invariant(this.#committedLag !== undefined, "only a lagging key index can be recovered");
     const { indexedRevision, merge } = this.#committedLag;
     const activeFrom = merge?.revision ?? indexedRevision;
-    for (const change of changesBetween(revisions, indexedRevision, activeFrom)) if (!add(change)) return false;
+    for (const change of changesBetween(parts, indexedRevision, activeFrom)) if (!add(change)) return false;
     this.#view.active?.finishLoading();
     if (this.#view.active !== undefined) this.#startMerge(merge?.key);
-    for (const change of changesBetween(revisions, activeFrom, meta.number("revision") ?? 1)) {
+    for (const change of changesBetween(parts, activeFrom, parts.meta.number("revision") ?? 1)) {
       if (!add(change)) return false;
     }
     this.#view.active?.finishLoading();

@@ -2,26 +2,33 @@
  * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
  * them. The size and pace of the steps are set in maintenance/maintenance.ts.
  */
+
 import { status, WireError } from "../../../../proto/status.js";
+import { unskipped } from "../../../base/revisions/skips.js";
 import type { StateStore } from "../file/state-file-connection.js";
 import { decodeStored } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import { revisionId, revisionOf } from "./revision-table.js";
 
 /**
- * Makes all revisions before `target` unreadable, and returns the new compact revision. Must be called inside a SQLite write transaction.
- * Throws WireError FutureRev or Compacted.
+ * Makes all revisions before `target` unreadable, and returns the new compact revision, which is never a skipped one. Must be called inside a
+ * SQLite write transaction. Throws WireError FutureRev or Compacted.
  */
-export function compact(store: StateStore, { revision, compactRevision }: ReadableRevisions, target: bigint): number {
+export function compact(
+  store: StateStore,
+  { revision, compactRevision, skips }: ReadableRevisions,
+  target: bigint,
+): number {
   if (target > BigInt(revision)) throw new WireError(status.FutureRev);
   if (target <= BigInt(compactRevision)) throw new WireError(status.Compacted);
   const { meta, compactCursor } = store.tables;
-  meta.putNumber("compact_revision", Number(target));
+  const compacted = unskipped(skips, Number(target));
+  meta.putNumber("compact_revision", compacted);
   // Start deleting at the previous compact revision. The previous compaction retained that revision's tombstones, which can now be deleted.
   const first = revisionId(Math.max(compactRevision, 0), 0);
   const pending = compactCursor.get();
   if (pending === undefined || pending > first) compactCursor.put(first);
-  return Number(target);
+  return compacted;
 }
 
 export interface CompactedStep {

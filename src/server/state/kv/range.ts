@@ -1,7 +1,9 @@
 /** Executes Range requests with all their options, at the latest or a past revision, and interprets `key` and `range_end`. */
+
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
+import { type Skip, unskipped } from "../../../base/revisions/skips.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { KeyRange } from "../auth/auth-types.js";
 import type { StateSource } from "../file/state-tables.js";
@@ -26,6 +28,8 @@ import { sortByValue, type ValueSort } from "./value-order.js";
 export interface ReadableRevisions {
   readonly revision: number;
   readonly compactRevision: number;
+  /** The skipped revisions in that range cannot be read. */
+  readonly skips?: readonly Skip[] | undefined;
 }
 
 /** Any request limit at or above this value means "no limit". This keeps `limit + 1` a safe integer. */
@@ -128,10 +132,11 @@ function readUpToLimit(source: PairSource, request: RangeRequest): LimitedPairs 
 }
 
 /** Throws WireError FutureRev or Compacted if `requested` cannot be read. 0 or less means the latest revision. */
-export function assertReadable(requested: bigint, { revision, compactRevision }: ReadableRevisions): void {
+export function assertReadable(requested: bigint, { revision, compactRevision, skips }: ReadableRevisions): void {
   if (requested <= 0n) return;
   if (requested > BigInt(revision)) throw new WireError(status.FutureRev);
-  if (requested < BigInt(compactRevision)) throw new WireError(status.Compacted);
+  const isSkipped = unskipped(skips, Number(requested)) !== Number(requested);
+  if (isSkipped || requested < BigInt(compactRevision)) throw new WireError(status.Compacted);
 }
 
 function isPlainGet(request: RangeRequest): boolean {

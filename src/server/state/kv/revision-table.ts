@@ -87,14 +87,6 @@ export function positionOf(id: bigint): number {
   return Number.isSafeInteger(number) ? number & (positions - 1) : Number(BigInt.asUintN(Number(positionBits), id));
 }
 
-/**
- * Whether change `id` can directly follow change `preceding`. This is true if `id` is the next change of the same revision, or the first
- * change of the next revision.
- */
-export function follows(id: bigint, preceding: bigint): boolean {
-  return id === preceding + 1n || id === revisionId(revisionOf(preceding) + 1, 0);
-}
-
 /** Returns the index of the first uncommitted row at or after `id`. */
 function indexFrom(rows: UncommittedRows, id: bigint): number {
   let [low, high] = [0, rows.count];

@@ -51,9 +51,9 @@ type Step =
 
 /** Runs a transaction. If a WireError is thrown, nothing has changed. The responses are incomplete if the budget is exceeded. */
 export function txn(operations: Operations, request: TxnRequest): TxnResponse {
-  const { store, writer, compactRevision } = operations;
+  const { store, writer, compactRevision, skips } = operations;
   const path = choosePath(store, request);
-  assertRunnable(store, path, { revision: writer.revision, compactRevision });
+  assertRunnable(store, path, { revision: writer.revision, compactRevision, skips });
   // A put always creates the next revision, so all puts without a previous pair have the same response.
   const barePut = putResponse(writer.revision + 1, undefined);
   return run(path, (operation) => perform(operations, operation, barePut));

@@ -1,10 +1,12 @@
 /** Reads the MVCC history for watchers: all changes since a revision, and the key-value pair that a change replaced (prev_kv). */
+
 import { status, WireError } from "../../../../proto/status.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "../types.js";
 import { decodePair, decodeStored, plainPairBytes } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
-import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
+import { positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
+import { follows, lastWritten } from "./skipped-revisions.js";
 import { type PreviousReader, StoredChange } from "./writes.js";
 
 /**
@@ -63,13 +65,13 @@ export function changesSince(
   const { page = noPaging } = request;
   let bytes = 0;
   let count = 0;
-  const { revisions } = store.tables;
+  const { revisions, meta } = store.tables;
   const first = revisionId(Math.max(request.from, 0), page.position);
   const contiguousFrom = contiguousHistoryStart(store, compactRevision);
   let preceding = first >= contiguousFrom ? first - 1n : undefined;
   let isTruncated = false;
   for (const row of revisions.between(first, revisionId(revision + 1, 0))) {
-    if (preceding !== undefined && !follows(row.id, preceding)) revisions.missing(preceding + 1n);
+    if (preceding !== undefined && !follows(meta, row.id, preceding)) revisions.missing(preceding + 1n);
     if (row.id >= contiguousFrom) preceding = row.id;
     const revisionOfRow = revisionOf(row.id);
     let newest = found.at(-1);
@@ -89,7 +91,7 @@ export function changesSince(
     count += 1;
   }
   // If the read reached the end of the history, it must have found a change in the latest revision. Otherwise the newest rows are missing.
-  const end = revisionId(revision, 0);
+  const end = revisionId(lastWritten(meta, revision), 0);
   if (!isTruncated && end >= contiguousFrom && end >= first && (preceding ?? 0n) < end) revisions.missing(end);
   return found;
 }

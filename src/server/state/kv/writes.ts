@@ -1,4 +1,5 @@
 /** Executes single put, delete and range operations, either as standalone commands or as the steps of a transaction. */
+
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { DeleteRangeRequest, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
@@ -23,6 +24,7 @@ import {
   tombstonePair,
   valueBytes,
 } from "./key-value-codec.js";
+import type { ReadableRevisions } from "./range.js";
 import { toKeyInterval } from "./range.js";
 import type { ResponseBudget } from "./response-budget.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
@@ -170,11 +172,10 @@ export class StoredChange implements Change {
 }
 
 /** Context for executing one command inside the SQLite transaction that applies a batch of entries. */
-export interface Operations {
+export interface Operations extends Omit<ReadableRevisions, "revision"> {
   readonly store: StateStore;
   readonly writer: RevisionWriter;
   readonly hash: StateHash;
-  readonly compactRevision: number;
   readonly budget: ResponseBudget;
 }
 

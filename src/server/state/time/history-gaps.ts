@@ -14,7 +14,7 @@ export function historyGaps(meta: MetaTable): readonly HistoryGap[] {
   return JSON.parse(meta.text("history_gaps") ?? "[]") as HistoryGap[];
 }
 
-/** Starts a gap during a restore. The gap begins at the latest timestamp in the backup. */
+/** Starts a gap during a restore or recovery. The gap begins at the latest timestamp in the state. */
 export function openGap(meta: MetaTable): void {
   const { timeMs } = committedState(meta);
   if (timeMs === 0 || hasOpenGap(meta)) return;

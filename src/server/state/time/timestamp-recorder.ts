@@ -17,7 +17,7 @@ import type { StateStore } from "../file/state-file-connection.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { ReadableRevisions } from "../kv/range.js";
 import type { CommandBody } from "../types.js";
-import { closeGap, hasOpenGap } from "./history-gaps.js";
+import { closeGap, hasOpenGap, openGap } from "./history-gaps.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
 import type { Author, RevisionTimestamp } from "./timestamp-types.js";
 
@@ -99,6 +99,12 @@ export class TimestampRecorder {
       closeGap(store.tables.meta, markMs);
       this.#hasOpenGap = false;
     }
+  }
+
+  /** Called when writes may have been lost. The gap lasts until the next reliable time mark. */
+  gapBegan({ tables: { meta } }: StateStore): void {
+    openGap(meta);
+    this.#hasOpenGap = hasOpenGap(meta);
   }
 
   /** Called when the cluster version changes. Deletes all timestamps if the new version allows members that do not support time marks. */

@@ -34,6 +34,8 @@ const bootstrap: Bootstrap = {
   membership: { voters: [memberId, 2n, 3n], learners: [] },
 };
 
+const raise = { known: 0, nowMs: 0 };
+
 let fixture: StateFixture;
 let log: LogStore;
 beforeEach(() => {
@@ -81,7 +83,7 @@ function replay(): void {
 }
 
 function force(): readonly MemberId[] {
-  const left = forceNewCluster(log, fixture.reader);
+  const left = forceNewCluster(log, fixture.state, raise);
   reopen();
   replay();
   return left;
@@ -106,12 +108,25 @@ describe("a forced new cluster", () => {
     expect(fixture.list("a")).toEqual(["a=3"]);
   });
 
+  it("skips revisions, and does not count uncommitted entries as shared with the old cluster", () => {
+    append([command(2, "1"), command(3, "2"), command(4, "3")], 2);
+    force();
+    expect(fixture.reader.skips()).toEqual([{ shared: 2, last: 4, next: 10_000_000_000 }]);
+  });
+
+  it("skips past an uncommitted skip, which the other members may have served", () => {
+    const body = { $case: "skipRevisions", value: { shared: 1n, next: 25_000_000_000n } } as const;
+    append([{ ...command(2, ""), data: encodeCommand({ origin: 2n, boot: 1, sequence: 1 }, body) }], 1);
+    force();
+    expect(fixture.reader.revision()).toBe(30_000_000_000);
+  });
+
   it("keeps applied entries even if the commit index on disk is older", () => {
     const entries = [command(2, "1"), command(3, "2")];
     append(entries, 1);
     fixture.state.apply(entries);
     force();
-    expect(fixture.reader.appliedIndex()).toBe(5);
+    expect(fixture.reader.appliedIndex()).toBe(8);
     expect(fixture.list("a")).toEqual(["a=2"]);
   });
 
@@ -144,10 +159,12 @@ describe("a forced new cluster", () => {
   it("is refused on a member that was removed", () => {
     const entries = [change(2, "remove", memberId)];
     append(entries, 2);
-    expect(() => forceNewCluster(log, fixture.reader)).toThrow(expect.objectContaining({ name: "StorageRefused" }));
-    expect(() => forceNewCluster(log, fixture.reader)).toThrow("was removed from its cluster");
+    expect(() => forceNewCluster(log, fixture.state, raise)).toThrow(
+      expect.objectContaining({ name: "StorageRefused" }),
+    );
+    expect(() => forceNewCluster(log, fixture.state, raise)).toThrow("was removed from its cluster");
     fixture.state.apply(entries);
-    expect(() => forceNewCluster(log, fixture.reader)).toThrow("was removed from its cluster");
+    expect(() => forceNewCluster(log, fixture.state, raise)).toThrow("was removed from its cluster");
   });
 
   it("is refused on a member that joined but has not received any state", () => {
@@ -158,15 +175,15 @@ describe("a forced new cluster", () => {
       dir: fixture.dir,
       bootstrap: { ...bootstrap, kind: "join", membership: { voters: [], learners: [] } },
     });
-    expect(() => forceNewCluster(log, fixture.reader)).toThrow("has not received the state of its cluster yet");
+    expect(() => forceNewCluster(log, fixture.state, raise)).toThrow("has not received the state of its cluster yet");
   });
 
   it("can be forced a second time", () => {
     append([command(2, "1", 7)], 2);
     expect([force(), force()]).toEqual([[2n, 3n], []]);
     expect([log.initial.hardState, log.initial.entries.map(({ term }) => term)]).toEqual([
-      { term: 9, vote: memberId, commit: 4 },
-      [7, 8, 8],
+      { term: 9, vote: memberId, commit: 10 },
+      [7, 8, 8, 8, 8, 8, 9, 9, 9],
     ]);
     expect(toMembership(fixture.reader.members()).voters).toEqual([memberId]);
   });

@@ -23,6 +23,7 @@ export const restoreFlags = {
     default: 10_737_418_240n,
     sign: "unsigned",
   }),
+  "keep-revisions": Flags.boolean({ summary: "do not raise the revision, for a live move with make-mirror" }),
   "mark-compacted": Flags.boolean({ summary: "mark the bumped revision as compacted (required with --bump-revision)" }),
   ...stateFileFlags,
 };
@@ -32,6 +33,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
   static override description =
     "Creates a litecd data directory for a member of a new cluster. Keys, leases and users are restored, but alarms are not.\n" +
     "The cluster and member IDs are new. Restore every member from the same snapshot with the same --initial-cluster.\n" +
+    "The cluster raises its revision when it starts, so that running clients notice the restore.\n" +
     "Also accepts etcd snapshots and, with --skip-hash-check, the member/snap/db file of a stopped etcd.";
   static override args = { filename: Args.string({ required: true }) };
   static override flags = restoreFlags;
@@ -41,6 +43,9 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
     if (values["bump-revision"] > 0n !== values["mark-compacted"]) {
       throw badArguments("--mark-compacted required if --revision-bump > 0");
     }
+    if (values["keep-revisions"] && values["bump-revision"] > 0n)
+      throw badArguments("--keep-revisions conflicts with --bump-revision");
+    const isExact = values["keep-revisions"] || this.given.has("bump-revision");
     const member = parseNewMember(values);
     const { dataDir } = member;
     await checkComplete(snapshot, values);
@@ -52,7 +57,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
         snapshot: utf8Path(snapshot),
         ...member,
         hashCheck: values["skip-hash-check"] ? "skip" : "check",
-        bumpRevision: values["bump-revision"],
+        bumpRevision: isExact ? values["bump-revision"] : undefined,
       }),
     );
     const ids = { "cluster-id": hexId(clusterId), "local-member-id": hexId(memberId) };
