@@ -248,6 +248,27 @@ describe.skipIf(!hasReleasedCommits)(area, () => {
     expect(restored.point.hashes).toBeGreaterThan(0);
   });
 
+  it("share a member's data after a forced recovery, whose skipped revisions a downgrade compacts", {
+    timeout: 300_000,
+  }, async () => {
+    await using cluster = await Cluster.start({ program: released, size: 1, flags });
+    const member = cluster.member(1);
+    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+    const { revision } = (await client.put("key", "before")).header;
+    await member.stop();
+    member.program = litecd;
+    await member.start(["--force-new-cluster"]);
+    expect(await client.get("key", { revision })).toMatchObject({ value: "before" });
+    const raised = (await client.put("key", "after", { retry: "idempotent" })).header.revision;
+    await client.maintenance.downgrade.enable("3.6");
+    await waitForStorageVersion({ members: [member], client }, "3.6.0", "3.6.0");
+    await member.end("SIGTERM");
+    member.program = released;
+    await start(member);
+    expect(await client.get("key")).toMatchObject({ value: "after", modRevision: raised });
+    await expect(client.get("key", { revision: revision + 1n })).rejects.toThrow("compacted");
+  });
+
   it("form a cluster when a current member joins a released one", { timeout: 300_000 }, async () => {
     await using cluster = await Cluster.start({ program: released, size: 1, flags });
     await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });

@@ -26,13 +26,13 @@ export async function restoreBackup(
 ): Promise<Report> {
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
+    // The tools call this function when the point is known, and remove their files if it throws.
+    const bump = (point: ReachedPoint): RestoredBackup["bumpRevision"] => {
+      if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
+      if (!allowsUncertain) checkOrdered(point, "--rev");
+      return bumpRevision ?? { known: Math.max(known, point.revision) };
+    };
     return await withBackupProgress((tools, controls) => {
-      // The tools call this function when the point is known, and remove their files if it throws.
-      const bump = (point: ReachedPoint): RestoredBackup["bumpRevision"] => {
-        if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
-        if (!allowsUncertain) checkOrdered(point, "--rev");
-        return bumpRevision ?? { known: Math.max(known, point.revision) };
-      };
       return typeof destination === "string"
         ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
         : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination);

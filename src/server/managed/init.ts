@@ -2,12 +2,14 @@
  * `litecd init`: creates the data directory of a new cluster's first member. The member is prepared in a staging directory, without
  * serving anyone, and is moved into place last. An interrupted `init` therefore leaves no data, and can be run again.
  */
+
 import { randomBytes } from "node:crypto";
 import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { errorMessage } from "../../base/error-values.js";
 import { formatBundle } from "../../certificates/bundle.js";
+import type { Authorities } from "../../certificates/ca-file.js";
 import { type CaFile, currentCa, readCaFile } from "../../certificates/ca-file.js";
 import { clientValidityMs, createClientPair, createKey, publicKeyOf, validFor } from "../../certificates/issue.js";
 import { systemClock } from "../../runtime/clock.js";
@@ -195,8 +197,10 @@ async function planMember(
 /** The old CAs vouch for every certificate that they ever signed, so a restore must have the latest revocations, or the operator's consent. */
 function checkRevival(restored: TrustDocument | undefined, { init, document: { authorities } }: NewCluster): void {
   if (init.snapshot === undefined || init.caKeys === undefined || init.revivesCredentials) return;
-  const { generation, current } = restored?.authorities ?? authorities;
-  const isReplaced = authorities.generation < generation && authorities.current.client !== current.client;
+  const latest = restored?.authorities ?? authorities;
+  const clientCas = ({ current, previous, adopted }: Authorities): string =>
+    [current.client, previous?.client.cert, adopted?.cert].join();
+  const isReplaced = authorities.generation < latest.generation && clientCas(authorities) !== clientCas(latest);
   if (restored?.hasLaterRevocations === true && !isReplaced) return;
   const problem = isReplaced
     ? "a rotation has replaced the CAs of --ca-keys, so their certificates would work again: use a newer ca.json"

@@ -21,7 +21,7 @@ import { stateBootstrapFromLog } from "../state/file/open-state.js";
 import { ReadLock } from "./directory-lock.js";
 
 /**
- * Returns false, and changes nothing, unless the log shows that this member is the only voter. Calls `onRepair` before the first change.
+ * Returns false, and leaves the sentinel as it is, unless this member is the only voter. Calls `onRepair` before the first change.
  * Throws StorageRefused, or StorageFailure if no consistent state is left.
  */
 export function repairSoleVoter(dir: string, onRepair?: (initial: InitialState) => void): boolean {
@@ -36,6 +36,8 @@ export function repairSoleVoter(dir: string, onRepair?: (initial: InitialState) 
   try {
     const state = repairState(join(dir, initial.stateFile), initial);
     const unapplied = initial.firstIndex + initial.entries.length - 1 - (state?.appliedIndex ?? 0);
+    // A log that has lost its end may date from before the other voters joined.
+    if (unapplied < 0 && state?.membership.voters.length !== 1) return false;
     // Emptied in place, because its creation time may be the evidence of the copy.
     writeFileSync(join(dir, sentinelFile), "", { mode: 0o600 });
     if (state !== undefined && (unapplied < 0 || unapplied > initial.entries.length)) {
@@ -93,7 +95,10 @@ function repairState(path: string, initial: InitialState): StateFileSummary | un
     else rmSync(setAside);
   }
   if (check.kind === "intact") return check.facts;
-  if (stateBootstrapFromLog(initial) !== undefined) return void removeDatabase(path);
+  if (stateBootstrapFromLog(initial) !== undefined) {
+    removeDatabase(path);
+    return undefined;
+  }
   throw new StorageFailure(
     "corrupt",
     `${path} has no consistent state left (${check.why}): use another copy, ` +

@@ -201,6 +201,8 @@ describe("the address of a bucket", () => {
 
   it.each([
     [minio, {}, "http://minio.test/b", "local"],
+    ["Region = local\nENDPOINT_URL = http://minio.test", {}, "http://minio.test/b", "local"],
+    [`[profile  q]\n${minio}`, { AWS_PROFILE: "q" }, "http://minio.test/b", "local"],
     [minio, { AWS_ENDPOINT_URL: "http://env.test", AWS_DEFAULT_REGION: "env" }, "http://env.test/b", "env"],
     [minio, { AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: "true" }, "https://b.s3.local.amazonaws.com", "local"],
     [`${minio}\nservices=s\n[services s]\ns3 =\n  endpoint_url = http://s3.test`, {}, "http://s3.test/b", "local"],

@@ -1,6 +1,6 @@
 /** A sole voter that starts on a copy of its directory, whose files were taken at different times. */
 import { execFileSync } from "node:child_process";
-import { chmodSync, copyFileSync, cpSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { chmodSync, copyFileSync, cpSync, readdirSync, renameSync, rmSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Cluster, quickTicks } from "../../support/cluster.js";
@@ -93,7 +93,7 @@ it("recognizes a copy that cp -r has written over the original files", async () 
   await member.start();
   await member.stop();
   // The stamp's time counts in seconds.
-  execFileSync("touch", ["-t", "202001010000", join(files(), "files.stamp")]);
+  utimesSync(join(files(), "files.stamp"), 1000, 1000);
   await member.start();
   await member.stop();
   execFileSync("cp", ["-r", member.dataDir, join(member.directory, "kubeadm")]);
@@ -112,6 +112,23 @@ it("refuses damage without evidence of a copy, and names the flag that repairs i
   await member.start(["--force-new-cluster"]);
   expect(await read()).toEqual({ count: 60, isRaised: true });
   await member.stop();
+});
+
+it("does not take a member for the only voter because its log has lost the others", async () => {
+  await using cluster = await Cluster.start({ program: litecd, size: 1 });
+  const first = cluster.member(1);
+  const [dir, alone] = [join(first.dataDir, "member"), join(first.directory, "raft.db")];
+  await first.end("SIGTERM");
+  copyFileSync(join(dir, "raft.db"), alone);
+  await first.start();
+  const second = await cluster.prepare("m2");
+  await withClient(first, (client) => client.memberAdd({ peerURLs: [second.peerUrl] }));
+  await second.start();
+  await Promise.all([first.end("SIGTERM"), second.end("SIGTERM")]);
+  copyFileSync(alone, join(dir, "raft.db"));
+  utimesSync(join(dir, "files.stamp"), 1000, 1000);
+  first.launch();
+  expect(await first.gone()).toBe(70);
 });
 
 it("leaves the copy of one of several voters alone", async () => {

@@ -25,7 +25,7 @@ const ctl = async (...words: string[]) => (await run(litectl.command, [...litect
 const eventually = <T>(check: () => T | Promise<T>) => vi.waitFor(check, { timeout: 60_000, interval: 50 });
 const everything = { key: Buffer.of(0), rangeEnd: Buffer.of(0) };
 const describeKeys = (kvs: Iterable<KeyValue>) =>
-  [...kvs].map(({ key, modRevision }) => `${Buffer.from(key)}@${modRevision}`).toSorted();
+  [...kvs].map(({ key, modRevision }) => `${Buffer.from(key).toString()}@${modRevision}`).toSorted();
 
 /** Works like etcd's Go client under an informer: it resumes after its last revision, and reloads only after a compaction error. */
 class Informer implements AsyncDisposable {
@@ -91,6 +91,9 @@ class Informer implements AsyncDisposable {
   }
 }
 
+const wipe = (member: Member) => rm(member.dataDir, { recursive: true, force: true });
+const initialCluster = (of: readonly Member[]) => `--initial-cluster=${of.map((m) => `${m.name}=${m.peerUrl}`).join()}`;
+
 const ways = ["force", "force a stale member", "snapshot", "same snapshot twice", "backup", "copy"] as const;
 
 it.for(seeds(2))(
@@ -151,10 +154,6 @@ it.for(seeds(2))(
       await Promise.all(started.map((member) => member.start(extra)));
       running.push(...started);
     }
-
-    const wipe = (member: Member) => rm(member.dataDir, { recursive: true, force: true });
-    const initialCluster = (of: readonly Member[]) =>
-      `--initial-cluster=${of.map((m) => `${m.name}=${m.peerUrl}`).join()}`;
 
     async function restoreAll(file: string): Promise<void> {
       for (const member of members) {

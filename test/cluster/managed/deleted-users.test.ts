@@ -114,6 +114,36 @@ describe("a certificate from before its user's deletion", () => {
     for (const credentials of [leaked, later, reused]) await expectRejected(cluster, first, credentials);
   });
 
+  it("is not revived by CA keys from the middle of a rotation, and a later timeline is reported", async () => {
+    const directory = await mkdtemp(join(tmpdir(), "litecd-revocations-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const url = pathToFileURL(join(directory, "backup")).href;
+    await using cluster = await ManagedCluster.start(1, [...flags, `--backup-url=${url}`]);
+    const [first, root] = [cluster.member(0), cluster.connect()];
+    const [snapshot, caKeys] = [join(directory, "snapshot.db"), join(directory, "ca.json")];
+    const slow = { timeoutMs: 60_000 };
+    await vi.waitFor(async () => expect((await litectl(["backup", "verify", url])).exitCode).toBe(0), 20_000);
+    await root.raw.trust.rotateCa({}, slow);
+    await copyFile(caFilePath(first.dataDir), caKeys);
+    const renewed = cluster.connect(await issue(root, "root"));
+    await renewed.raw.trust.rotateCa({ finish: true, force: true }, slow);
+    await first.stop("SIGTERM");
+
+    const { timeline } = JSON.parse(
+      (await litectl(["backup", "restore", url, `--output=${snapshot}`, "-w=json"])).stdout,
+    );
+    await first.wipe();
+    const restore = [`--snapshot=${snapshot}`, `--ca-keys=${caKeys}`];
+    expect(await first.launch("init", restore).gone()).toBe(2);
+    expect(first.log).toContain("a rotation has replaced the CAs");
+    await cluster.init(first, [...restore, "--revive-credentials"]);
+    await vi.waitFor(async () => {
+      await rm(snapshot, { force: true });
+      const { stderr } = await litectl(["backup", "restore", url, `--timeline=${timeline}`, `--output=${snapshot}`]);
+      expect(stderr).toContain("in later timelines are not carried over");
+    }, 20_000);
+  });
+
   it("stays rejected after a restore, even if the snapshot is older than the user", async () => {
     await using cluster = await ManagedCluster.start(1, flags);
     const [first, root] = [cluster.member(0), cluster.connect()];

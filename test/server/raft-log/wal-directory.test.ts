@@ -46,7 +46,13 @@ describe("--wal-dir", () => {
     expect(["wal", "wal/deep", "wal/deep/raft.db"].map((name) => statSync(at(name)).mode & 0o777)).toEqual([
       0o700, 0o700, 0o600,
     ]);
-    expect(readdirSync(at("data/member")).toSorted()).toEqual(["raft.db", "raft.sentinel", "state-1.db"]);
+    expect(readdirSync(at("data/member")).toSorted()).toEqual([
+      "files.identity",
+      "files.stamp",
+      "raft.db",
+      "raft.sentinel",
+      "state-1.db",
+    ]);
     // The log is found with the flag, without it, and by the offline commands.
     expect(await run("wal/deep", { write: ["b"] })).toEqual(["a", "b"]);
     expect(await run(undefined)).toEqual(["a", "b"]);

@@ -32,7 +32,7 @@ export async function readProfile(env: StoreOptions["env"], isStrict = true): Pr
       if (path === undefined) return devNull;
       const text = decodeText(await readFile(path));
       if (isStrict) assertLines(text);
-      externalDataInterceptor.interceptFile(path, text);
+      externalDataInterceptor.interceptFile(path, normalize(text));
       return path;
     } catch (error) {
       const isOptional = given === undefined || name === "config";
@@ -65,6 +65,13 @@ export async function readOptionalProfile(env: StoreOptions["env"]): Promise<Pro
   throw new Error(
     `invalid AWS_PROFILE: there is no profile "${profile.init.profile}" in the AWS credentials or config file`,
   );
+}
+
+/** The AWS CLI ignores the case of a key, and extra spaces in a section's header. The parser for JavaScript would skip both. */
+function normalize(text: string): string {
+  return text
+    .replace(/^\w+(?=\s*=)/gm, (key) => key.toLowerCase())
+    .replace(/^\[(profile|services|sso-session)[ \t]+/gm, "[$1 ");
 }
 
 /** AWS's parser skips a line that it does not understand. */

@@ -28,6 +28,9 @@ interface Request extends BackupRequest {
   readonly bump: (point: ReachedPoint) => unknown;
 }
 
+const laterTimeline =
+  "revocations and deletions of users in later timelines are not carried over: repeat them; 'litecd init --ca-keys' needs --revive-credentials";
+
 /** Like `rebuildState`. The warnings list what was carried over. Only a file can reach `litecd init`, which needs the trust document. */
 export async function rebuildWithRevocations(
   dir: string,
@@ -50,11 +53,11 @@ export async function rebuildWithRevocations(
     (name): CommandBody => ({ $case: "auth", value: { op: { $case: "userDelete", value: { name } } } }),
   );
   const notes = deleted.map((name) => `user ${JSON.stringify(name)} was deleted later, and stays deleted`);
+  const hasLaterRevocations = !(await hasSuccessor(request, now.timeMs));
   if (output === "file" && then.trust !== undefined && now.trust !== undefined) {
     // The latest document lacks the records of expired certificates and of replaced CAs.
     const records = [...then.trust.certificates, ...now.trust.certificates];
     const certificates = [...new Map(records.map((record) => [record.serial, record])).values()];
-    const hasLaterRevocations = !(await hasSuccessor(request, now.timeMs));
     const document = JSON.stringify({ ...now.trust, certificates, hasLaterRevocations } satisfies TrustDocument);
     commands.push({ $case: "trustSet", value: { expectedVersion: BigInt(then.trustVersion), document } });
     const count = countRevoked(certificates) - countRevoked(then.trust.certificates);
@@ -63,7 +66,11 @@ export async function rebuildWithRevocations(
   if (commands.length > 0) apply(dir, state, commands);
   return {
     ...point,
-    warnings: [...point.warnings, ...notes.map((note) => `${note}; --revive-credentials undoes that too`)],
+    warnings: [
+      ...point.warnings,
+      ...notes.map((note) => `${note}; --revive-credentials undoes that too`),
+      ...(hasLaterRevocations ? [] : [laterTimeline]),
+    ],
   };
 }
 

@@ -135,10 +135,11 @@ function forcedBatch(
   const { identity, hardState, firstIndex } = initial;
   const last = retained.at(-1)?.index ?? firstIndex - 1;
   const term = hardState.term + 1;
-  const encode = (body: CommandBody): Uint8Array => encodeCommand(forcedRequest, body, serverCaller);
   const entries = [
-    ...changes.map((change) => ({ kind: "change", data: encodeChange(change, encode(toCommand(change))) }) as const),
-    ...commands.map((body) => ({ kind: "command", data: encode(body) }) as const),
+    ...changes.map(
+      (change) => ({ kind: "change", data: encodeChange(change, encodeForced(toCommand(change))) }) as const,
+    ),
+    ...commands.map((body) => ({ kind: "command", data: encodeForced(body) }) as const),
   ].map((entry, at): Entry => ({ ...entry, index: last + 1 + at, term }));
   const dropped = retained.length < initial.entries.length;
   return {
@@ -148,6 +149,10 @@ function forcedBatch(
     compact: undefined,
     install: undefined,
   };
+}
+
+function encodeForced(body: CommandBody): Uint8Array {
+  return encodeCommand(forcedRequest, body, serverCaller);
 }
 
 function toCommand({ op, member: id }: MembershipChange): CommandBody {

@@ -257,7 +257,7 @@ function select(
   const plan = planQuery(request, source, limit);
   let kvs = source.fetch(plan.order, plan.rowsMax);
   if (plan.filter !== undefined) kvs = applyFilter(kvs, plan.filter);
-  if (plan.sort !== undefined) kvs = plan.sort(kvs);
+  if (plan.reorder !== undefined) kvs = plan.reorder(kvs);
   const dropsValue = request.keysOnly && request.sortTarget === RangeRequest_SortTarget.VALUE;
   if (dropsValue) kvs = kvs.map(fromKeyOnly);
   return { kvs, filtered: filter !== undefined };
@@ -268,7 +268,7 @@ interface Plan {
   readonly order: ScanOrder;
   readonly rowsMax: number;
   readonly filter: Filter | undefined;
-  readonly sort: ((kvs: readonly KeyValue[]) => readonly KeyValue[]) | undefined;
+  readonly reorder: ((kvs: readonly KeyValue[]) => readonly KeyValue[]) | undefined;
 }
 
 function planQuery(request: RangeRequest, source: PairSource, limit: number): Plan {
@@ -278,7 +278,7 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
   const descending = sortOrder === RangeRequest_SortOrder.DESCEND;
   if (sortTarget === RangeRequest_SortTarget.KEY) {
     const rowsMax = filter === undefined ? fetchLimit : -1;
-    return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, sort: undefined };
+    return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, reorder: undefined };
   }
   // If the request has a sort target but sort order NONE, etcd applies the limit before sorting. litecd does the same, because clients can
   // observe the difference.
@@ -289,11 +289,11 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
       order: `${column}${descending ? "Descending" : "Ascending"}`,
       rowsMax: fetchLimit,
       filter,
-      sort: undefined,
+      reorder: undefined,
     };
   }
-  const sort: Plan["sort"] = (kvs) => sorted(kvs, sortTarget, { ...source.valueSort, sign: descending ? -1 : 1 });
-  return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, sort };
+  const reorder: Plan["reorder"] = (kvs) => sorted(kvs, sortTarget, { ...source.valueSort, sign: descending ? -1 : 1 });
+  return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, reorder };
 }
 
 /**
