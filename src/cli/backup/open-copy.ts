@@ -95,6 +95,10 @@ async function openBackup(source: CopySource, options: CopyOptions): Promise<Ope
     if (point.doubts.length > 0) state[Symbol.dispose]();
     checkCertain(point, "Choose another point, or inspect this one with 'litectl backup restore --allow-uncertain'");
     await printWarnings(point);
+    if (source.changes === undefined && point.lastCertainRevision < point.revision)
+      await writeError(
+        `Warning: the writes after revision ${point.lastCertainRevision} are included, but may be later than --at. To choose a revision, use --rev.`,
+      );
     await writeError(`Read ${describePoint(point)} from timeline ${point.timeline} of the backup.`);
     return state;
   });

@@ -31,7 +31,7 @@ const mayLackWrites = (path: string): Promise<boolean> =>
   withOfflineTools((tools) => tools.mayLackWrites(utf8Path(path)));
 const incompleteText = "the state file may lack the last writes, which are then only in the member's Raft log";
 const incompleteHint =
-  "To include them, run the member with a quorum of its cluster, then stop it with SIGTERM. If the cluster is lost, start it with --force-new-cluster.";
+  "To include them, run the member with a quorum of its cluster, stop it with SIGTERM, and use the file inside its data directory. If the cluster is lost, start it with --force-new-cluster.";
 
 /** Call after reading the state in `path`, which is a file or a data directory. */
 export async function warnIfIncomplete(path: string): Promise<void> {

@@ -1,10 +1,12 @@
 /** The files that a managed member has in addition to its Raft log and state. */
+
 import { createHash, createPrivateKey } from "node:crypto";
 import { existsSync, readFileSync, realpathSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { errorMessage } from "../../base/error-values.js";
 import { writeAtomically } from "../../base/files/atomic-write.js";
 import { isSystemError } from "../../base/go/system-errors.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { type CaFile, caFilePath, formatCaFile, readCaFile } from "../../certificates/ca-file.js";
 import type { Logger } from "../../runtime/logger.js";
 import { BootstrapRefused } from "../member/bootstrap.js";
@@ -122,13 +124,13 @@ const forceRequestAgeMsMax = 10 * 60_000;
 export function takeForceRequest(dataDir: string, logger: Logger): { readonly acceptsLoss: boolean } | undefined {
   const path = join(dataDir, "force-new-cluster");
   if (!existsSync(path)) return undefined;
-  const acceptsLoss = readFileSync(path, "utf8").trim() === "accept-loss";
+  const content = readFileSync(path);
   const isRecent = Math.abs(Date.now() - statSync(path).mtimeMs) <= forceRequestAgeMsMax;
   rmSync(path);
   syncDirectory(dataDir);
   if (!isRecent)
     logger.warn("ignored and deleted a request to force a new cluster that is over 10 minutes old", { path });
-  return isRecent ? { acceptsLoss } : undefined;
+  return isRecent ? { acceptsLoss: decodeText(content).trim() === "accept-loss" } : undefined;
 }
 
 /** Deletes a member directory, and its Raft log if that is in a `--wal-dir`. */

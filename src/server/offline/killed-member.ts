@@ -1,4 +1,5 @@
 /** Recognizes and completes the state of a member that did not shut down. Its last writes may be only in its Raft log. */
+
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { OwnHistory } from "../../backup/backup-end.js";
@@ -8,6 +9,7 @@ import { openLogStore, sentinelFile } from "../raft-log/log-store.js";
 import { readSentinel } from "../raft-log/sentinel.js";
 import type { InitialState } from "../raft-log/types.js";
 import { createScratchDirectory, followLink, withDescriptor } from "../sqlite/data-directory-files.js";
+import { isInWalMode } from "../sqlite/journal-mode.js";
 import { copyInto, hasWal, readOffline } from "../sqlite/read-offline.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
@@ -16,7 +18,7 @@ import { openState } from "../state/file/open-state.js";
 import { stateSchema } from "../state/schema.js";
 import type { StateReader } from "../state/types.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
-import { containsMember, memberDirectory, OfflineRefused } from "./snapshot-files.js";
+import { containsMember, hasDigest, memberDirectory, OfflineRefused } from "./snapshot-files.js";
 
 /** `path` is a readable state file, snapshot or data directory. Throws StorageRefused (`inUse`) and StorageFailure. */
 export function mayLackWrites(path: string): boolean {
@@ -27,8 +29,10 @@ export function mayLackWrites(path: string): boolean {
     return isBehindLog(lock.stateFile());
   }
   using lock = lockContainingDirectory(path);
-  // Outside a data directory there is no log to compare with.
-  return lock === undefined ? hasWal(path) : isBehindLog(followLink(path));
+  if (lock !== undefined) return isBehindLog(followLink(path));
+  // Outside its data directory, a state file has no log to compare with. A snapshot has a digest, or is not in WAL mode.
+  const stats = statSync(path);
+  return stats.isFile() && !hasDigest(stats.size) && withDescriptor(path, "r", isInWalMode);
 }
 
 /** Returns where the log of a stopped member ends. Throws like {@link withWholeLog}. */

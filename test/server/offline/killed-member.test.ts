@@ -116,6 +116,17 @@ it("utl migrate refuses a running member, even for the current version", async (
   expect(result.stderr).toContain("is in use by another litecd process");
 });
 
+it("refuses a state file that was copied out of its directory, unless the loss is accepted", async () => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+  await member.start();
+  await member.end("SIGTERM");
+  const alone = join(member.directory, "alone.db");
+  copyFileSync(join(member.dataDir, "member", "state-1.db"), alone);
+  const argv = ["export", `--from-snapshot=${alone}`];
+  expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("pass --accept-loss") });
+  expect(await litectl([...argv, "--accept-loss"])).toMatchObject({ exitCode: 0 });
+});
+
 /** Leaves raft.db as a kill during a change of its page size does: partly overwritten, with the old pages in a rollback journal. */
 function interruptRewrite(path: string): void {
   const database = new BetterSqlite3(path);
