@@ -102,7 +102,7 @@ function recoverySteps(best: string, isManaged: boolean, backupSource: string): 
     "  1. Stop all members, move their data directories away, and run, with --identity KEY-FILE if the backup is encrypted:",
     `       litectl backup restore ${backupSource} --output restored.db`,
     isManaged
-      ? "  2. On one machine, add '--snapshot restored.db --ca-keys ca.json' to its 'litecd init' command. Then join the others."
+      ? "  2. On one machine, add '--snapshot restored.db --ca-keys ca.json' to its 'litecd init' command. Then join the others with its new join-token."
       : "  2. For each member, run this with its own flags, and start it:\n" +
         "       litectl snapshot restore restored.db --data-dir DIR --name NAME --initial-cluster MEMBERS --initial-advertise-peer-urls URL",
   ].flatMap((line) => line.split("\n"));

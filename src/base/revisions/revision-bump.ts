@@ -2,21 +2,25 @@
 
 /** Exceeds the writes that a lost cluster can have made after its last snapshot or upload, even during a long outage of the store. */
 export const revisionMargin = 1_000_000_000;
-/** The last digits of a raised revision follow the clock. They wrap around after 11 days. */
-const clock = { revisionsPerMs: 10, cycle: 10_000_000_000 } as const;
-/** The most that {@link raisedRevision} adds. */
-export const raiseMax = revisionMargin + clock.cycle;
+/** A raised revision follows the clock. Between August 2026 and 2050, that exceeds the revisions of other stores, and stays below the limit. */
+const clock = { epochMs: Date.UTC(2026, 0), revisionsPerMs: 10, min: 200_000_000_000, max: 7_600_000_000_000 } as const;
+/** If the clock is unusable, only the last digits follow it. They wrap around after 11 days. */
+const cycle = 10_000_000_000;
+/** The most that {@link raisedRevision} adds beyond the clock. */
+export const raiseMax = revisionMargin + cycle;
 /** A member that lags by more revisions than this sends its watchers to reload. */
-const lagRevisionsMax = 1_000_000;
+const lagRevisionsMax = 100_000;
 
 /**
  * Returns the revision at which a recovered cluster continues. `known` is the highest revision that the old cluster is known to have
- * reached. The result depends on the time, so that a second recovery from the same copy passes the revisions of the first.
+ * reached. The clock runs faster than a cluster writes, so the result also exceeds the revisions of earlier recoveries that this copy does
+ * not know. Kubernetes needs that: its controllers wait for ever if the revision falls.
  */
 export function raisedRevision(known: number, nowMs: number): number {
-  const lowest = known + revisionMargin;
-  const lastDigits = (Math.floor(Math.abs(nowMs)) * clock.revisionsPerMs) % clock.cycle;
-  return lastDigits + Math.ceil((lowest - lastDigits) / clock.cycle) * clock.cycle;
+  const byClock = Math.floor(nowMs - clock.epochMs) * clock.revisionsPerMs;
+  if (Math.max(known, clock.min) < byClock && byClock < clock.max) return byClock;
+  const lastDigits = (Math.floor(Math.abs(nowMs)) * clock.revisionsPerMs) % cycle;
+  return lastDigits + Math.ceil((known + revisionMargin - lastDigits) / cycle) * cycle;
 }
 
 /** Whether a client's revision is so far ahead of a restored store's that it must come from another restore. */

@@ -3,7 +3,6 @@
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
-import { revisionMargin } from "../../base/revisions/revision-bump.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
@@ -51,7 +50,7 @@ async function highestRevision(store: ObjectStore): Promise<number> {
 function toReport(restored: RestoredBackup & Partial<Identity>, destination: NewMember | string): Report {
   const { point, bumpRevision, clusterId, memberId } = restored;
   const isExact = typeof bumpRevision === "bigint";
-  const newRevision = isExact ? BigInt(point.revision) + bumpRevision : BigInt(bumpRevision.known + revisionMargin);
+  const newRevision = isExact ? BigInt(point.revision) + bumpRevision : BigInt(bumpRevision.known + 1);
   const isFile = typeof destination === "string";
   const path = isFile ? destination : destination.dataDir;
   const text = joinLines([
@@ -60,7 +59,7 @@ function toReport(restored: RestoredBackup & Partial<Identity>, destination: New
       ? "The revision was not raised, so clients of the old cluster may miss the restore: restart them."
       : isExact
         ? `The revision was raised to ${newRevision}, and the history is marked as compacted.`
-        : `The new cluster will raise the revision to ${newRevision} or more, and keep the history.`,
+        : "The new cluster will raise the revision when it starts, and keep the history.",
     ...(isFile ? fileSteps(path, bumpRevision === 0n ? " --keep-revisions" : "") : memberSteps(restored, destination)),
   ]);
   const data = {

@@ -45,6 +45,7 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
   endkey: cluster("keys"),
   "exec-command": files,
   filename: files,
+  "data-dir": directories,
   from: cluster("keys"),
   key: cluster("keys"),
   leaseID: cluster("leases"),

@@ -26,7 +26,7 @@ export const commonFlags = {
 const bump = integer(
   0,
   "Add this number to the revision of --snapshot, and mark all history as compacted. " +
-    "By default, the revision is raised by 1000000000 or more, and the history is kept.",
+    "By default, the revision is raised when the cluster starts, and the history is kept.",
 );
 
 export const initFlags = {

@@ -34,7 +34,7 @@ export interface RestoreOptions extends NewMember {
   /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
   readonly snapshot: string;
   readonly hashCheck: "check" | "skip";
-  /** By default, the new cluster skips a margin of revisions. */
+  /** By default, the new cluster skips revisions. */
   readonly bumpRevision: RevisionBump | undefined;
   /** Called with the number of bytes copied so far. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;

@@ -270,7 +270,7 @@ describe("backup restore", () => {
       "--at=2026-12-10T00:00:03.999Z",
       ...restoreFlags(member, [member]),
     );
-    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b1000000009\b/s);
+    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*will raise the revision/s);
     expect(text).toMatch(/rehearsal.*--output FILE/s);
     const init = ["bin/litecd.js", "init", "--no-serve", "--advertise=127.0.0.1", `--data-dir=${member.dataDir}`];
     expect(spawnSync(process.execPath, init).stderr.toString()).toContain("backup restore URL --output FILE");
@@ -334,7 +334,7 @@ describe("backup restore", () => {
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
     const argv = ["backup", "restore", backup.url, identity, `--output=${backup.path("out.db")}`];
-    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 1e9 + 9, output: backup.path("out.db") });
+    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 10, output: backup.path("out.db") });
     expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("already exists") });
     await using cluster = await ManagedCluster.empty(["--unsafe-no-fsync"]);
     await cluster.init(await cluster.allocate(), [`--snapshot=${backup.path("out.db")}`]);
@@ -351,7 +351,7 @@ describe("backup restore", () => {
       128,
       expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}; cluster c1\n  ab00`),
     ]);
-    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 2e9 + 5 });
+    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 1e9 + 6 });
     rmSync(two.path("out.db"));
     const typings = [["enough):", "aa\r"]] as const;
     const { output } = await onTerminal([program.command, ...program.args, ...argv, "--bump-revision=0"], { typings });

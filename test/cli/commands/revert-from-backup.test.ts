@@ -147,14 +147,15 @@ it("reverts a restored cluster to a time that its predecessor backed up", async 
   await rm(member.dataDir, { recursive: true });
   expect(await litectl(["backup", "restore", url, ...restoreFlags(member, [member])])).toMatchObject({ exitCode: 0 });
   await member.start();
-  expect(await run("revert", "k", "--to=2")).toMatchObject({ exitCode: 1, stderr: containing("has been compacted") });
+  expect(await run("revert", "k", "--to=9")).toMatchObject({ exitCode: 1, stderr: containing("has been compacted") });
   const reverted = await run("revert", "k", "--at", at, ...from, "--timeline", timeline, "--values");
   expect(reverted).toMatchObject({ exitCode: 0, stdout: "@@ -1 +1 @@\n-bad\n+good\nOK\n" });
   expect(reverted.stderr).toMatch(/^Read revision 2 at /);
   // Both timelines have the same cluster ID.
-  await expect.poll(list).toContain("revision 2300000001");
+  const { revision } = JSON.parse((await run("get", "k", "-w=json")).stdout).header;
+  await expect.poll(list).toContain(`revision ${revision}`);
   await run("put", "k", "worse");
-  const own = ["revert", "k", "--to=2300000001", ...from];
+  const own = ["revert", "k", `--to=${revision}`, ...from];
   expect(await run(...own)).toMatchObject({ exitCode: 0, stderr: containing("to which this cluster writes") });
   for (const command of [
     "user add root:r",

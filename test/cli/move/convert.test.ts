@@ -211,7 +211,7 @@ describe("snapshot convert", () => {
       exitCode: 0,
       stdout: `Converted the snapshot at revision 1 to ${converted}\n`,
       stderr: expect.stringMatching(
-        /^etcd cannot hold the times and authors of revisions, so they were left out\.\netcd stores values uncompressed, so its --quota-backend-bytes must be well above \d+ kB\.\n$/,
+        /^etcd cannot hold the times and authors of revisions, so they were left out\. History .* is compacted\.\netcd stores values uncompressed, so its --quota-backend-bytes must be well above \d+ kB\.\n$/,
       ),
     });
     expect(statSync(converted).mode & 0o777).toBe(0o600);

@@ -97,7 +97,7 @@ const initialCluster = (of: readonly Member[]) => `--initial-cluster=${of.map((m
 const ways = ["force", "force a stale member", "snapshot", "same snapshot twice", "backup", "copy"] as const;
 
 it.for(seeds(2))(
-  "hides no write from running clients in six recoveries, seed %i",
+  "hides no write from running clients in a series of recoveries, seed %i",
   { timeout: 400_000 },
   async (seed) => {
     const random = seededRandom(seed * 7919);
@@ -246,6 +246,9 @@ it.for(seeds(2))(
       },
     };
 
+    const oldest = join(folder.path, "oldest.db");
+    await save();
+    await rename(file, oldest);
     const remaining = [...ways];
     while (remaining.length > 0) {
       const [way = "force"] = remaining.splice(random(remaining.length), 1);
@@ -263,5 +266,11 @@ it.for(seeds(2))(
       expect((await list(before.header?.revision)).kvs).toEqual(before.kvs);
       await addOthers();
     }
+
+    // This snapshot knows none of the raises, and `write` checks that the revision still rises.
+    await loseWrites();
+    await restoreAll(oldest);
+    await write(15);
+    await converge(absent, late, present);
   },
 );

@@ -165,7 +165,7 @@ describe("litecd init --snapshot", () => {
     expect(raised).toBeGreaterThan(1_000_000_000n);
     await expect(cluster.connect().raw.kv.range({ key: Buffer.from("a"), revision: 3n })).rejects.toThrow("compacted");
     await cluster.connect().maintenance.snapshot().save(idle);
-    expect(await restore(`--snapshot=${idle}`)).toBeGreaterThan(raised + 1_000_000_000n);
+    expect(await restore(`--snapshot=${idle}`)).toBeGreaterThan(raised);
   });
 
   it("ends the watches from a restore of another snapshot, whether that is older or newer", async () => {

@@ -41,7 +41,9 @@ export default class SnapshotConvert extends UtlCommand<typeof SnapshotConvert> 
     const message = `Converted the snapshot at revision ${revision} to ${to}`;
     await printer.write({ kind: "summary", message, counts: { revision: BigInt(revision) } });
     const trust = hasTrust ? ", or the cluster's CAs, join tokens and list of revoked certificates" : "";
-    await writeError(`etcd cannot hold the times and authors of revisions${trust}, so they were left out.`);
+    await writeError(
+      `etcd cannot hold the times and authors of revisions${trust}, so they were left out. History from before a restore or recovery is compacted.`,
+    );
     const size = humanSize(BigInt(sizeBytes));
     await writeError(`etcd stores values uncompressed, so its --quota-backend-bytes must be well above ${size}.`);
   }

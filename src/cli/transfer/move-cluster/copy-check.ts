@@ -80,8 +80,11 @@ export class CopyCheck {
     if (after >= last) return undefined;
     await using here = new RevisionReader(this.move.source, after);
     await using there = new RevisionReader(this.move.destination, after);
-    for (let number = after + 1n; number <= last; number++)
-      if (!isSameRevision(await here.next(), await there.next())) return number;
+    for (let number = after; number < last; ) {
+      const revision = await here.next();
+      if (revision === undefined || !isSameRevision(revision, await there.next())) return number + 1n;
+      number = revision.number;
+    }
     return undefined;
   }
 }
@@ -94,7 +97,7 @@ async function hash(cluster: MovingCluster, revision: bigint): Promise<number | 
 
 /** A restore that raises the revision leaves the revisions below it unreadable. */
 async function isBumped(destination: MovingCluster, sourceRevision: bigint): Promise<boolean> {
-  return (await destination.compactRevision()) > sourceRevision;
+  return !(await destination.isReadable(sourceRevision)) || !(await destination.isReadable(sourceRevision + 1n));
 }
 
 function bumpedCopy(revision: bigint): NotACopy {

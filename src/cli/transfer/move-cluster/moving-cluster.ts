@@ -27,7 +27,7 @@ export class MovingCluster {
   readonly session: Session;
   readonly raw: RawClient;
   readonly fence: Fence;
-  private compacted = 0n;
+  private compacted = 1n;
 
   constructor(session: Session) {
     this.session = session;
@@ -54,19 +54,19 @@ export class MovingCluster {
     return (await this.header(options))?.revision ?? 0n;
   }
 
-  /**
-   * Returns the oldest revision that can be read. Only HashKV reports it, at the cost of reading all keys, so this is a binary search.
-   * The first search also passes the revisions that a restore has skipped, because they far outnumber the others.
-   */
+  /** False for a revision that is compacted, or that a restore has skipped. */
+  async isReadable(revision: bigint): Promise<boolean> {
+    const response = this.raw.kv.range({ key: firstKey, revision, countOnly: true }, this.call());
+    return (await ignoreError(response, "Compacted")) !== undefined;
+  }
+
+  /** Returns the oldest revision that can be read. Only HashKV reports it, at the cost of reading all keys, so this is a binary search. */
   async compactRevision(): Promise<bigint> {
-    const isReadable = async (revision: bigint): Promise<boolean> =>
-      (await ignoreError(this.raw.kv.range({ key: firstKey, revision, countOnly: true }, this.call()), "Compacted")) !==
-      undefined;
-    if (this.compacted > 0n && (await isReadable(this.compacted))) return this.compacted;
+    if (await this.isReadable(this.compacted)) return this.compacted;
     let [low, high] = [this.compacted + 1n, await this.revision()];
     while (low < high) {
       const middle = (low + high) / 2n;
-      if (await isReadable(middle)) high = middle;
+      if (await this.isReadable(middle)) high = middle;
       else low = middle + 1n;
     }
     this.compacted = low;

@@ -129,7 +129,10 @@ export class RevisionMirror {
 
   private withoutGaps(revisions: readonly Revision[]): readonly Revision[] {
     const gap = revisions.findIndex(({ number }, at) => number !== this.revision + BigInt(at + 1));
-    if (gap !== -1) throw new NotACopy(`the source's history lacks revision ${this.revision + BigInt(gap + 1)}`);
+    if (gap !== -1)
+      throw new NotACopy(
+        `the source's history lacks revision ${this.revision + BigInt(gap + 1)}, as after a restore or recovery of the source`,
+      );
     return revisions;
   }
 

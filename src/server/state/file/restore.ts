@@ -11,7 +11,7 @@ import { StateStore } from "./state-file-connection.js";
 
 /**
  * How a restore raises the revision. An amount is added as by etcdutl, which marks all history as compacted, and 0 keeps the revision.
- * Otherwise the new cluster skips the revisions up to `known` and a margin, and keeps the history; see kv/skipped-revisions.ts.
+ * Otherwise the new cluster skips far beyond `known`, and keeps the history; see kv/skipped-revisions.ts.
  */
 export type RevisionBump = bigint | { readonly known: number };
 

@@ -41,7 +41,7 @@ export function readPlannedSkip(meta: MetaTable): PlannedSkip | undefined {
   return text === undefined ? undefined : (JSON.parse(text) as PlannedSkip);
 }
 
-/** Makes a cluster that starts from this state skip the revisions up to `known`, and a margin. Throws RevisionLimit. */
+/** Makes a cluster that starts from this state skip far beyond `known`. Throws RevisionLimit. */
 export function planSkip(meta: MetaTable, known: number): void {
   const revision = meta.number("revision") ?? 1;
   const earlier = readPlannedSkip(meta) ?? { shared: revision, known: revision };

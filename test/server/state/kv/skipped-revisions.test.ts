@@ -103,13 +103,22 @@ describe("arithmetic", () => {
     expect([1, 2, 3, 4, 5].map(back)).toEqual([second + 1, second, first, 2, 1]);
   });
 
-  it("raises by at least the margin, and further in a later attempt", () => {
-    const nowMs = Date.UTC(2027, 0, 9);
-    for (const known of [1, 120, first, 7_777_777_777_777]) {
-      const raised = raisedRevision(known, nowMs);
-      expect(raised - known).toBeGreaterThanOrEqual(revisionMargin);
-      expect(raised - known).toBeLessThanOrEqual(raiseMax);
-      expect(raisedRevision(known, nowMs + 60_000) - raised).toBe(600_000);
-    }
+  const nowMs = Date.UTC(2027, 0, 9);
+
+  it("raises above earlier recoveries, whichever copy it starts from", () => {
+    const restored = raisedRevision(120, nowMs);
+    const forced = raisedRevision(restored + 5000, nowMs + 1000);
+    expect([forced - restored, raisedRevision(120, nowMs + 2000) - forced]).toEqual([10_000, 10_000]);
+  });
+
+  it.for([
+    ["the revision is ahead of the clock", 7_777_777_777_777, nowMs],
+    ["the clock was reset", 120, Date.UTC(2026, 0, 1, 0, 0, 1)],
+    ["the clock is far ahead", 120, Date.UTC(2090, 0)],
+  ] as const)("raises by the margin if %s, and further in a later attempt", ([, known, atMs]) => {
+    const raised = raisedRevision(known, atMs);
+    expect(raised - known).toBeGreaterThanOrEqual(revisionMargin);
+    expect(raised - known).toBeLessThanOrEqual(raiseMax);
+    expect(raisedRevision(known, atMs + 60_000) - raised).toBe(600_000);
   });
 });
