@@ -111,7 +111,8 @@ describe("a member", () => {
         ...["client", "peer"].flatMap((side) => ["cert.pem", "key.pem"].map((name) => `fixtures/${side}/${name}`)),
       ]),
     );
-    const known = /^(|member|member\/(raft|state-1)\.(db(-wal|-shm)?|sentinel)|fixtures.*)$/;
+    const known =
+      /^(|member|member\/(raft|state-1)\.(db(-wal|-shm)?|sentinel)|member\/files\.(identity|stamp)|fixtures.*)$/;
     expect(paths(found).filter((path) => !known.test(path))).toHaveLength(1);
   });
 

@@ -12,7 +12,7 @@ const restoredServer = async () => ({ ...response, orderedRevision: 7n, uncertai
 it("reports where the history of a restored backup ends", async () => {
   expect(await findRevision(restoredServer, past, format)).toMatchObject({
     unordered: undefined,
-    missing: expect.stringMatching(/restored from a backup whose history ends at 50000$/) as string,
+    missing: expect.stringMatching(/restored from a backup or another copy, whose history ends at 50000$/) as string,
   });
 });
 

@@ -100,7 +100,7 @@ describe("a member with a retention period", () => {
         return role;
       },
     };
-    const state = { revision, alarms: () => [], size: () => ({ allocatedBytes: 0, inUseBytes: 0 }) };
+    const state = { revision, skips: () => [], alarms: () => [], size: () => ({ allocatedBytes: 0, inUseBytes: 0 }) };
     const idle = { core, state, limits: {}, maintenance: {}, defragmentation: {}, lowDisk: {}, proposals: {} };
     return new SpaceController({
       ...(idle as unknown as SpaceOptions),

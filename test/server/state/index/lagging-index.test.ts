@@ -62,9 +62,9 @@ function plainView(file: string): unknown {
   return view;
 }
 
-const merged = { version: 6, lag: [], keys: ["a@8", "c@6", "d@7", "e@8", "f@9"] };
+const merged = { version: 7, lag: [], keys: ["a@8", "c@6", "d@7", "e@8", "f@9"] };
 const lagging = {
-  version: 6,
+  version: 7,
   lag: ["indexed_revision=3", "merge_key=b", "merge_revision=7"],
   keys: ["a@4", "b@5", "c@3"],
 };
