@@ -4,7 +4,7 @@ import { expect, onTestFinished } from "vitest";
 import type { Entry } from "../../../../src/server/raft/types.js";
 import { nextStateFile } from "../../../../src/server/sqlite/data-directory-files.js";
 import { encodeCommand } from "../../../../src/server/state/command-codec.js";
-import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
+import { receiveStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import type { StateOptions } from "../../../../src/server/state/file/open-state.js";
 import { plainPair } from "../../../../src/server/state/kv/key-value-codec.js";
 import type { CommandBody } from "../../../../src/server/state/types.js";
@@ -50,7 +50,7 @@ export class CompressingFixture extends StateFixture {
   expectConsistent(): void {
     const path = join(this.dir, "checked.db");
     this.state.exportTo(path);
-    expect(checkStateFile(path)).toMatchObject({ kind: "intact" });
+    expect(receiveStateFile(path)).toMatchObject({ kind: "intact" });
   }
 }
 
