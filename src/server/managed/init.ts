@@ -198,8 +198,6 @@ async function planMember(
 function checkRevival(restored: TrustDocument | undefined, { init, document: { authorities } }: NewCluster): void {
   if (init.snapshot === undefined || init.caKeys === undefined || init.revivesCredentials) return;
   const latest = restored?.authorities ?? authorities;
-  const clientCas = ({ current, previous, adopted }: Authorities): string =>
-    [current.client, previous?.client.cert, adopted?.cert].join();
   const isReplaced = authorities.generation < latest.generation && clientCas(authorities) !== clientCas(latest);
   if (restored?.hasLaterRevocations === true && !isReplaced) return;
   const problem = isReplaced
@@ -209,6 +207,10 @@ function checkRevival(restored: TrustDocument | undefined, { init, document: { a
     `${problem}, or omit --ca-keys to get new CAs, or pass --revive-credentials and repeat the revocations`,
     2,
   );
+}
+
+function clientCas({ current, previous, adopted }: Authorities): string {
+  return [current.client, previous?.client.cert, adopted?.cert].join();
 }
 
 /**
