@@ -54,7 +54,7 @@ describe("starting litectl", () => {
     const { stdout, files, kibibytes, builtins } = await litectl("version");
     expect(stdout).toMatch(/^etcdctl version: /);
     expect(files).toContain("dist/cli/main.js");
-    expect(files.length).toBeLessThanOrEqual(14);
+    expect(files.length).toBeLessThanOrEqual(13);
     expect(kibibytes).toBeLessThan(32);
     // Node treats a piped stdout as a socket.
     expect(builtins.filter((name) => heavy.includes(name) && name !== "net")).toEqual([]);
@@ -66,7 +66,7 @@ describe("starting litectl", () => {
     expect(stdout).toBe("greeting\nhello\n");
     expect(files.filter((file) => !/^(?:bin|dist\/cli)\//.test(file))).toEqual([]);
     expect(files.filter((file) => file.includes("/commands/"))).toEqual(["dist/cli/commands/get.js"]);
-    expect(files.length).toBeLessThanOrEqual(81);
+    expect(files.length).toBeLessThanOrEqual(80);
     expect(kibibytes).toBeLessThan(1_050);
     expect(builtins).toContain("net");
     expect(builtins.filter((name) => ["crypto", "http", "http2", "https", "tls"].includes(name))).toEqual([]);

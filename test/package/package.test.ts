@@ -119,7 +119,7 @@ describe("the tarball", () => {
       .split("\n")
       .map((file) => file.replace(/^package\//, ""));
     const started =
-      /^(?:bin\/(?:litecd|litectl|backslash-path|closed-terminal|compile-cache|node-version|start|start-litec(?:d|tl))\.js|bin\/package\.json)$/;
+      /^(?:bin\/(?:litecd|litectl|backslash-path|closed-terminal|compile-cache|node-version|start)\.js|bin\/package\.json)$/;
     const built =
       /^dist\/(?:cli\/[\w/-]+\.js|common\/\w+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|types\/(?:proto|src\/(?:base|client|runtime|server|serving))\/.*\.d\.ts)$/;
     const read =
