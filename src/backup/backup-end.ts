@@ -17,24 +17,25 @@ export interface OwnHistory {
  * Resolves to undefined if nothing was ever backed up. Rejects if the store cannot be read within `timeoutMs`, if it lacks the member's
  * timeline, or if another timeline is newer, because the log positions of two timelines cannot be compared.
  */
-export async function readBackupEnd(url: string, own: OwnHistory, timeoutMs: number): Promise<LogEnd | undefined> {
+export async function readBackupEnd(url: string, own: OwnHistory, timeoutMs = 30_000): Promise<LogEnd | undefined> {
   const store = await openStore(url, { env: process.env, retryMs: timeoutMs / 10 });
   const signal = AbortSignal.timeout(timeoutMs);
   try {
-    return await unlessAborted(findEnd(store, own, signal), signal);
+    const { found, newer } = await unlessAborted(findTimelines(store, own, signal), signal);
+    if (newer !== undefined) throw new Error(`its timeline ${newer.id} was written later than this data`);
+    if (found === undefined && own.timeline !== undefined) throw new Error(`it has no timeline ${own.timeline}`);
+    return found && { ...found.end, timeline: found.id };
   } finally {
     store.close();
   }
 }
 
-async function findEnd(store: ObjectStore, own: OwnHistory, signal: AbortSignal): Promise<LogEnd | undefined> {
+/** Returns the state's own timeline, and one in which the cluster may have gone on. */
+export async function findTimelines(store: ObjectStore, own: OwnHistory, signal: AbortSignal) {
   const ids = (await listTimelines(store, signal)).filter((id) => !isAgentTimeline(id));
   const ends = (await Promise.all(ids.map((id) => timelineEnd(store, id, signal)))).flat();
   const found = ends.find(({ id }) => id === own.timeline);
-  const newer = ends.find(({ timeMs }) => timeMs > Math.max(own.timeMs, found?.timeMs ?? 0));
-  if (newer !== undefined) throw new Error(`its timeline ${newer.id} was written later than this member's data`);
-  if (found === undefined && own.timeline !== undefined) throw new Error(`it has no timeline ${own.timeline}`);
-  return found && { ...found.end, timeline: found.id };
+  return { found, newer: ends.find(({ timeMs }) => timeMs > Math.max(own.timeMs, found?.timeMs ?? 0)) };
 }
 
 /** An object after a gap counts too: its writes were acknowledged, even if they cannot be restored. */

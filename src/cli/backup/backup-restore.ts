@@ -3,6 +3,7 @@
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { raisedRevision } from "../../base/revisions/revision-bump.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
@@ -17,24 +18,36 @@ import {
 } from "./backup-source.js";
 import { findTimelines, readLastRevision } from "./backup-timelines.js";
 
-/** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the revision is raised above the whole backup. */
+interface RestoreOptions {
+  /** Without it, the revision is raised above the whole backup. */
+  readonly bumpRevision: bigint | undefined;
+  readonly marksCompacted: boolean;
+  readonly allowsUncertain: boolean;
+}
+
+/** `destination` is a new member, or the name of a snapshot file. */
 export async function restoreBackup(
   source: BackupSource,
   destination: NewMember | string,
-  { bumpRevision, allowsUncertain }: { readonly bumpRevision: bigint | undefined; readonly allowsUncertain: boolean },
+  { bumpRevision, marksCompacted, allowsUncertain }: RestoreOptions,
 ): Promise<Report> {
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
-    // The tools call this function when the point is known, and remove their files if it throws.
-    const bump = (point: ReachedPoint): RestoredBackup["bumpRevision"] => {
-      if (!allowsUncertain) checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
-      if (!allowsUncertain) checkOrdered(point, "--rev");
-      return bumpRevision ?? { known: Math.max(known, point.revision) };
+    const check = (point: ReachedPoint): void => {
+      if (allowsUncertain) return;
+      checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
+      checkOrdered(point, "--rev");
+    };
+    const bump = ({ revision }: ReachedPoint): RestoredBackup["bumpRevision"] => {
+      const reached = Math.max(known, revision);
+      if (bumpRevision !== undefined) return bumpRevision;
+      return marksCompacted ? BigInt(raisedRevision(reached, Date.now()) - revision) : { known: reached };
     };
     return await withBackupProgress((tools, controls) => {
+      const restore = { ...request, ...controls, url: source.url, check, bump };
       return typeof destination === "string"
-        ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
-        : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination);
+        ? tools.restoreBackupToFile(restore, destination)
+        : tools.restoreBackupToDirectory(restore, destination);
     });
   });
   await printWarnings(restored.point);

@@ -9,7 +9,6 @@ import { join } from "node:path";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { errorMessage } from "../../base/error-values.js";
 import { formatBundle } from "../../certificates/bundle.js";
-import type { Authorities } from "../../certificates/ca-file.js";
 import { type CaFile, currentCa, readCaFile } from "../../certificates/ca-file.js";
 import { clientValidityMs, createClientPair, createKey, publicKeyOf, validFor } from "../../certificates/issue.js";
 import { systemClock } from "../../runtime/clock.js";
@@ -35,6 +34,7 @@ import type { InitConfig } from "./config.js";
 import { deleteMemberDirectory, explainUnmanaged, memberIdOf, writeMemberFiles, writeSecretFile } from "./files.js";
 import { createToken, formatToken } from "./join-token.js";
 import { ProbeListeners } from "./probe-listeners.js";
+import { checkRevival } from "./revival-check.js";
 import type { ManagedOptions } from "./start.js";
 import { certificateRecord, publicPart, type TrustDocument, tokenRecord, withAuthorities } from "./trust-document.js";
 import { TrustStore } from "./trust-store.js";
@@ -148,7 +148,9 @@ async function prepareMember({ config, signal, onFatal }: ManagedOptions, cluste
   try {
     member.start();
     await member.replica.linearizableRead({ signal });
-    checkRevival(new TrustStore(member.replica).local(), cluster);
+    const { snapshot, caKeys, revivesCredentials } = cluster.init;
+    if (snapshot !== undefined && caKeys !== undefined && !revivesCredentials)
+      await checkRevival(new TrustStore(member.replica).local(), cluster.document.authorities);
     await storeTrust(member.replica, cluster.document, { signal });
     await enableAuthentication(member.replica, cluster.init.adoption?.roots ?? [], { signal });
   } catch (error) {
@@ -192,25 +194,6 @@ async function planMember(
     signal,
   });
   return undefined;
-}
-
-/** The old CAs vouch for every certificate that they ever signed, so a restore must have the latest revocations, or the operator's consent. */
-function checkRevival(restored: TrustDocument | undefined, { init, document: { authorities } }: NewCluster): void {
-  if (init.snapshot === undefined || init.caKeys === undefined || init.revivesCredentials) return;
-  const latest = restored?.authorities ?? authorities;
-  const isReplaced = authorities.generation < latest.generation && clientCas(authorities) !== clientCas(latest);
-  if (restored?.hasLaterRevocations === true && !isReplaced) return;
-  const problem = isReplaced
-    ? "a rotation has replaced the CAs of --ca-keys, so their certificates would work again: use a newer ca.json"
-    : "with --ca-keys, certificates and users that were revoked or deleted after this snapshot would work again: use a file from 'litectl backup restore' of the latest continuous backup";
-  throw new ConfigError(
-    `${problem}, or omit --ca-keys to get new CAs, or pass --revive-credentials and repeat the revocations`,
-    2,
-  );
-}
-
-function clientCas({ current, previous, adopted }: Authorities): string {
-  return [current.client, previous?.client.cert, adopted?.cert].join();
 }
 
 /**

@@ -18,8 +18,8 @@ export interface TrustDocument {
   readonly accounts?: readonly Account[] | undefined;
   /** Whether `accounts` has every user that was deleted under these CAs. Not so after an upgrade, a downgrade, or a restore with the same CAs. */
   readonly listsAllDeleted?: boolean | undefined;
-  /** Set only in a file from `litectl backup restore` that has the revocations and deletions up to the end of the backup. */
-  readonly hasLaterRevocations?: boolean | undefined;
+  /** Set only in a file from `litectl backup restore`: the end of the backup, up to which the file has the revocations and deletions. */
+  readonly revocationsFrom?: Readonly<{ url: string; timeline: string; index: number; timeMs: number }> | undefined;
 }
 
 export interface TokenRecord {

@@ -14,7 +14,6 @@ import { findBackupEnd } from "./position.js";
 
 /** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;
-const listingMsMax = 30_000;
 
 /** Thrown when `--force-new-cluster` is refused. Nothing was changed. */
 export class ForceRefused extends Error {
@@ -47,7 +46,7 @@ export async function checkBeforeForcing(
   const known = [...state.members(), ...peerAddressesIn(entries)];
   const views = await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...seedUrls]);
   const others = new Map([...views].map(([url, view]) => [`the member at ${url}`, logEndIn(view)]));
-  const backup = await unlessAborted(findBackupEnd(config, state, listingMsMax), signal);
+  const backup = await unlessAborted(findBackupEnd(config, state), signal);
   signal.throwIfAborted();
   if (backup !== undefined) others.set("the backup", backup);
   const own = entries.at(-1) ?? { term: previousTerm, index: firstIndex - 1 };

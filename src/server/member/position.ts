@@ -10,7 +10,7 @@ import type { StateReader } from "../state/types.js";
 export async function findBackupEnd(
   { backup }: ServerConfig,
   state: StateReader,
-  timeoutMs: number,
+  timeoutMs?: number,
 ): Promise<LogEnd | string | undefined> {
   const own = { timeline: state.backupTimeline()?.id, timeMs: state.committedState().timeMs };
   if (backup === undefined) return own.timeline && "the cluster has had one, but this member has no --backup-url";

@@ -332,6 +332,15 @@ describe("backup restore", () => {
     expect(await users("revived.db", "--revive-credentials")).toEqual(["ada", "bob"]);
   });
 
+  it("raises the revision at once and drops the history with --mark-compacted alone", async () => {
+    const output = backup.path("marked.db");
+    const restored = await json("backup", "restore", backup.url, identity, `--output=${output}`, "--mark-compacted");
+    expect(restored.new_revision).toBeGreaterThan(1_000_000_009);
+    const read = (revision: number) => litectl(["get", "z", `--rev=${revision}`, `--from-snapshot=${output}`]);
+    expect((await read(9)).stderr).toContain("required revision has been compacted");
+    expect(await read(restored.new_revision)).toMatchObject({ exitCode: 0 });
+  });
+
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
     const argv = ["backup", "restore", backup.url, identity, `--output=${backup.path("out.db")}`];
     expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 10, output: backup.path("out.db") });

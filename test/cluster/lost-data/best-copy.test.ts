@@ -91,7 +91,7 @@ it("ranks killed and restarted members with their backup, and forces a stale mem
   await stale.end("SIGTERM");
 
   // The old member has the longer log, but the forced cluster has written since.
-  expect(await refusal(fresh)).toContain("was written later than this member's data");
+  expect(await refusal(fresh)).toContain("was written later than this data");
   const split = await status(stale.dataDir, fresh.dataDir);
   expect([split.best, split.advice.join()]).toEqual([undefined, expect.stringContaining("cannot be ranked")]);
 });

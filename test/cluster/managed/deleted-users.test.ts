@@ -114,6 +114,41 @@ describe("a certificate from before its user's deletion", () => {
     for (const credentials of [leaked, later, reused]) await expectRejected(cluster, first, credentials);
   });
 
+  it("is not revived by a restored file that is older than its backup", async () => {
+    const directory = await mkdtemp(join(tmpdir(), "litecd-revocations-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const url = pathToFileURL(join(directory, "backup")).href;
+    await using cluster = await ManagedCluster.start(1, [...flags, `--backup-url=${url}`]);
+    const [first, root] = [cluster.member(0), cluster.connect()];
+    const [early, late, caKeys] = ["early.db", "late.db", "ca.json"].map((name) => join(directory, name));
+    const leaked = await issue(root, "root");
+    await vi.waitFor(async () => expect((await litectl(["backup", "verify", url])).exitCode).toBe(0), 20_000);
+    await litectl(["backup", "restore", url, `--output=${early}`]);
+    await root.raw.trust.certificateRevoke({ serial: leaked.serial });
+    await copyFile(caFilePath(first.dataDir), String(caKeys));
+    await first.stop("SIGTERM");
+    await litectl(["backup", "restore", url, `--output=${late}`]);
+    const from = (file: unknown) => [`--snapshot=${String(file)}`, `--ca-keys=${caKeys}`];
+    const expectRefused = async (file: unknown, reason: string) => {
+      await first.wipe();
+      expect(await first.launch("init", from(file)).gone()).toBe(2);
+      expect(first.log).toContain(reason);
+    };
+    await expectRefused(early, "has later entries");
+
+    await cluster.init(first, from(late));
+    await expectRejected(cluster, first, leaked);
+    await vi.waitFor(
+      async () =>
+        expect((await litectl(["backup", "restore", url, `--output=${early}.2`])).stderr).toContain("--timeline"),
+      20_000,
+    );
+    await first.stop("SIGTERM");
+    await expectRefused(late, "was written later than this data");
+    await rm(join(directory, "backup"), { recursive: true });
+    await expectRefused(late, "cannot be compared");
+  });
+
   it("is not revived by CA keys from the middle of a rotation, and a later timeline is reported", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litecd-revocations-"));
     onTestFinished(() => rm(directory, { recursive: true }));

@@ -33,7 +33,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
       sign: "unsigned",
     }),
     "mark-compacted": Flags.boolean({
-      summary: "accepted as in 'snapshot restore'; implied by --bump-revision",
+      summary: "mark all history as compacted; implied by --bump-revision",
     }),
     output: Flags.string({ summary: "snapshot file to write instead of a data directory", default: "" }),
     "revive-credentials": Flags.boolean({
@@ -44,10 +44,9 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
   protected async execute({ args, flags }: Call<typeof BackupRestore>): Promise<void> {
     const url = backupUrl("backup restore", args);
     const bumpRevision = this.given.has("bump-revision") ? flags["bump-revision"] : undefined;
-    if (this.given.has("mark-compacted") && flags["mark-compacted"] === ((bumpRevision ?? 0n) === 0n))
-      throw badArguments(
-        "the history is marked as compacted exactly if --bump-revision is above 0: omit --mark-compacted",
-      );
+    const { "mark-compacted": marksCompacted, "allow-uncertain": allowsUncertain } = flags;
+    if (this.given.has("mark-compacted") && bumpRevision !== undefined && marksCompacted === (bumpRevision === 0n))
+      throw badArguments("--bump-revision marks the history as compacted unless it is 0: omit --mark-compacted");
     const destination = this.given.has("output") ? this.outputFile(flags.output) : parseNewMember(flags);
     const printer = await this.reportPrinter();
     const { parseTarget } = await import("../../backup/backup-source.js");
@@ -59,9 +58,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
       target: parseTarget(flags, this.given),
       revivesCredentials: flags["revive-credentials"],
     };
-    await printer.write(
-      await restoreBackup(source, destination, { bumpRevision, allowsUncertain: flags["allow-uncertain"] }),
-    );
+    await printer.write(await restoreBackup(source, destination, { bumpRevision, marksCompacted, allowsUncertain }));
   }
 
   private outputFile(path: string): string {

@@ -9,8 +9,6 @@ import { withOfflineTools } from "../../snapshot/offline-tools.js";
 import { oneLineOnTerminal } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
-const listingMsMax = 30_000;
-
 export default class UtlStatus extends UtlCommand<typeof UtlStatus> {
   static override summary = "Ranks the data directories of stopped members after a lost quorum";
   static override description =
@@ -30,7 +28,7 @@ export default class UtlStatus extends UtlCommand<typeof UtlStatus> {
     for (const name of args) {
       const { position, history } = await withOfflineTools((tools) => tools.directoryPosition(utf8Path(name)), "stat");
       const backup = url
-        ? await readBackupEnd(utf8Path(url), history, listingMsMax).catch(errorMessage)
+        ? await readBackupEnd(utf8Path(url), history).catch(errorMessage)
         : history.timeline && "pass --backup-url to compare it";
       copies.push({ name, position: { ...position, backup } });
     }

@@ -19,12 +19,7 @@ import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
 import { finishMember, type NewMember, throwIfInterrupted } from "../snapshot-restore.js";
 import { rebuildWithRevocations } from "./later-revocations.js";
-import type { BackupRequest, ReachedPoint } from "./types.js";
-
-export interface RestoreRequest extends BackupRequest {
-  /** Returns how to raise the restored revision. */
-  readonly bump: (point: ReachedPoint) => RevisionBump;
-}
+import type { ReachedPoint, RestoreRequest } from "./types.js";
 
 export interface RestoredBackup {
   readonly point: ReachedPoint;

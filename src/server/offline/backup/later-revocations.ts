@@ -4,10 +4,9 @@
  */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { listTimelines, readTimeline } from "../../../backup/format/catalog.js";
+import { findTimelines } from "../../../backup/backup-end.js";
 import { BackupRefused } from "../../../backup/format/errors.js";
 import { isAgentTimeline } from "../../../backup/format/names.js";
-import { mapConcurrently } from "../../../base/async/map-concurrently.js";
 import { errorMessage } from "../../../base/error-values.js";
 import type { TrustDocument } from "../../managed/trust-document.js";
 import { createScratchDirectory, firstStateFile } from "../../sqlite/data-directory-files.js";
@@ -19,14 +18,9 @@ import { openState } from "../../state/file/open-state.js";
 import type { CommandBody } from "../../state/types.js";
 import { OfflineRefused } from "../snapshot-files.js";
 import { rebuildState } from "./rebuild.js";
-import type { BackupRequest, ReachedPoint, ReachedState } from "./types.js";
+import type { BackupRequest, ReachedPoint, ReachedState, RestoreRequest } from "./types.js";
 
 type Access = ReturnType<typeof readAccess>;
-
-interface Request extends BackupRequest {
-  /** Throws if the caller refuses the point. */
-  readonly bump: (point: ReachedPoint) => unknown;
-}
 
 const laterTimeline =
   "revocations and deletions of users in later timelines are not carried over: repeat them; 'litecd init --ca-keys' needs --revive-credentials";
@@ -34,14 +28,14 @@ const laterTimeline =
 /** Like `rebuildState`. The warnings list what was carried over. Only a file can reach `litecd init`, which needs the trust document. */
 export async function rebuildWithRevocations(
   dir: string,
-  request: Request,
+  request: RestoreRequest,
   output: "file" | "member",
 ): Promise<ReachedPoint> {
   let state: ReachedState | undefined;
   const point = await rebuildState(dir, { ...request, onReached: (reached) => (state = reached) });
+  request.check(point);
   // An agent's latest snapshot may be hours old, or that of a cluster that has lost its data.
   if (state === undefined || request.revivesCredentials === true || isAgentTimeline(point.timeline)) return point;
-  request.bump(point);
   const then = readAccess(dir);
   if (then.users.length === 0) return point;
   const resumed = point.warnings.length === 0 ? { path: join(dir, firstStateFile), state } : undefined;
@@ -53,12 +47,13 @@ export async function rebuildWithRevocations(
     (name): CommandBody => ({ $case: "auth", value: { op: { $case: "userDelete", value: { name } } } }),
   );
   const notes = deleted.map((name) => `user ${JSON.stringify(name)} was deleted later, and stays deleted`);
-  const hasLaterRevocations = !(await hasSuccessor(request, now.timeMs));
+  const revocationsFrom = { url: request.url, timeline: point.timeline, index: now.index, timeMs: now.timeMs };
+  const { newer } = await findTimelines(request.store, revocationsFrom, request.signal);
   if (output === "file" && then.trust !== undefined && now.trust !== undefined) {
     // The latest document lacks the records of expired certificates and of replaced CAs.
     const records = [...then.trust.certificates, ...now.trust.certificates];
     const certificates = [...new Map(records.map((record) => [record.serial, record])).values()];
-    const document = JSON.stringify({ ...now.trust, certificates, hasLaterRevocations } satisfies TrustDocument);
+    const document = JSON.stringify({ ...now.trust, certificates, revocationsFrom } satisfies TrustDocument);
     commands.push({ $case: "trustSet", value: { expectedVersion: BigInt(then.trustVersion), document } });
     const count = countRevoked(certificates) - countRevoked(then.trust.certificates);
     if (count > 0) notes.push(`certificates that were revoked later stay revoked: ${count}`);
@@ -69,7 +64,7 @@ export async function rebuildWithRevocations(
     warnings: [
       ...point.warnings,
       ...notes.map((note) => `${note}; --revive-credentials undoes that too`),
-      ...(hasLaterRevocations ? [] : [laterTimeline]),
+      ...(newer === undefined ? [] : [laterTimeline]),
     ],
   };
 }
@@ -95,7 +90,7 @@ function readAccess(dir: string) {
         .map(({ name }) => name),
       trust: text === undefined ? undefined : (JSON.parse(text) as TrustDocument),
       trustVersion: reader.trustVersion(),
-      timeMs: reader.committedState().timeMs,
+      ...reader.committedState(),
     };
   } finally {
     state.close();
@@ -117,15 +112,6 @@ async function readLatestAccess(parent: string, request: BackupRequest): Promise
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }
-}
-
-/** Whether the cluster may have gone on in another timeline, and revoked certificates there. */
-async function hasSuccessor({ store, timeline, signal }: BackupRequest, endMs: number): Promise<boolean> {
-  const others = (await listTimelines(store, signal)).filter((id) => id !== timeline && !isAgentTimeline(id));
-  const listings = await mapConcurrently(others, (id) =>
-    readTimeline(store, id, { fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0, signal }),
-  );
-  return listings.some(({ snapshots }) => snapshots.some(({ timeMs }) => timeMs >= endMs));
 }
 
 function apply(dir: string, { index, term, clusterId }: ReachedState, commands: readonly CommandBody[]): void {

@@ -3,6 +3,7 @@ import type { DamagedObject, RestorePoint } from "../../../backup/format/errors.
 import type { ReadOptions } from "../../../backup/format/payload.js";
 import type { Target } from "../../../backup/format/plan.js";
 import type { CommittedState } from "../../state/backup-types.js";
+import type { RevisionBump } from "../../state/file/restore.js";
 
 export type BackupProgress =
   | { readonly step: "list" | "check" | "finish" }
@@ -22,6 +23,15 @@ export interface BackupRequest extends ReadOptions {
   /** The file of an earlier restore. If that restore began with the same snapshot, a copy of the file replaces the download. */
   readonly resumed?: { readonly path: string; readonly state: ReachedState } | undefined;
   readonly onReached?: ((state: ReachedState) => void) | undefined;
+}
+
+export interface RestoreRequest extends BackupRequest {
+  /** The store's URL, with its options. */
+  readonly url: string;
+  /** Throws to refuse the point that was reached. */
+  readonly check: (point: ReachedPoint) => void;
+  /** Returns how to raise the restored revision. */
+  readonly bump: (point: ReachedPoint) => RevisionBump;
 }
 
 /** The name of a restore's snapshot, and the position that the restore has reached. The cluster ID is in decimal. */

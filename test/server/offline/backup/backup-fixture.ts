@@ -64,8 +64,8 @@ export class BackupFixture implements Disposable {
     );
   }
 
-  request(target = latest, more: Partial<BackupRequest> = {}): BackupRequest {
-    return { ...this.writer.options, identities: this.#identities, target, ...more };
+  request(target = latest, more: Partial<BackupRequest> = {}) {
+    return { ...this.writer.options, url: this.url, check: () => {}, identities: this.#identities, target, ...more };
   }
 
   /** Returns the point and the state. */
