@@ -1,4 +1,5 @@
 /** The revision after a restore or recovery, which makes running clients notice that writes may have been lost. */
+import type { Skip } from "./skips.js";
 
 /** Exceeds the writes that a lost cluster can have made after its last snapshot or upload, even during a long outage of the store. */
 export const revisionMargin = 1_000_000_000;
@@ -12,8 +13,8 @@ export const raiseMax = revisionMargin + cycle;
 const lagRevisionsMax = 100_000;
 
 /**
- * Returns the revision at which a recovered cluster continues. `known` is the highest revision that the old cluster is known to have
- * reached. The clock runs faster than a cluster writes, so the result also exceeds the revisions of earlier recoveries that this copy does
+ * Returns the revision at which a recovered cluster continues. `known` is the highest revision that the old cluster may have
+ * reached. The clock runs faster than most clusters write, so the result also exceeds the revisions of earlier recoveries that this copy does
  * not know. Kubernetes needs that: its controllers wait for ever if the revision falls.
  */
 export function raisedRevision(known: number, nowMs: number): number {
@@ -21,6 +22,14 @@ export function raisedRevision(known: number, nowMs: number): number {
   if (Math.max(known, clock.min) < byClock && byClock < clock.max) return byClock;
   const lastDigits = (Math.floor(Math.abs(nowMs)) * clock.revisionsPerMs) % cycle;
   return lastDigits + Math.ceil((known + revisionMargin - lastDigits) / cycle) * cycle;
+}
+
+/**
+ * Returns the revision that the cluster of a copy may have reached. A busy cluster can overtake the clock, so this allows for ten times the
+ * writes that the copy has seen since its last skip.
+ */
+export function mayHaveReached(skips: readonly Skip[], revision: number): number {
+  return revision + Math.min(revisionMargin, 10 * (revision - (skips.at(-1)?.next ?? revision)));
 }
 
 /** Whether a client's revision is so far ahead of a restored store's that it must come from another restore. */

@@ -11,7 +11,7 @@ export interface Skip {
 
 /** A skip that a restore leaves to the first leader, because members that restore separately cannot agree on a time. */
 export interface PlannedSkip extends Pick<Skip, "shared"> {
-  /** The highest revision that the old cluster is known to have reached. */
+  /** The highest revision that the old cluster may have reached. */
   readonly known: number;
 }
 

@@ -1,6 +1,7 @@
 /** Offline rewrites of the Raft log, for `--force-new-cluster` and for downgrading to an older litecd. */
 import { DowngradeRequest_DowngradeAction as Action } from "../../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../../base/invariant.js";
+import { mayHaveReached } from "../../../base/revisions/revision-bump.js";
 import { memberVersion } from "../../../base/versions.js";
 import { decodeChange, encodeChange } from "../../raft/membership.js";
 import type { Entry, MemberId, Membership, MembershipChange } from "../../raft/types.js";
@@ -48,12 +49,13 @@ export function forceNewCluster(
   const appliedIndex = state.reader.appliedIndex();
   state.apply(committed.filter(({ index }) => index > appliedIndex));
   const shared = state.reader.revision();
+  const reached = mayHaveReached(state.reader.skips(), shared + retained.length - committed.length);
   // The other members may have served a restored cluster whose skip this member has not applied.
   const unapplied = [state.reader.plannedSkip()?.known ?? 0, ...retained.slice(committed.length).flatMap(skipsTo)];
   const commands: CommandBody[] = [
     { $case: "downgrade", value: { action: Action.CANCEL, version: "" } },
     { $case: "clusterVersionSet", value: { version: memberVersion } },
-    skipCommand({ shared, known: Math.max(known, shared + retained.length, ...unapplied) }, nowMs),
+    skipCommand({ shared, known: Math.max(known, reached, ...unapplied) }, nowMs),
   ];
   log.append(forcedBatch(initial, retained, changes, commands));
   return others;

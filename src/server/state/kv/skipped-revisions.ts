@@ -5,7 +5,7 @@
  */
 
 import type { SkipRevisions } from "../../../../proto/gen/internal/command.js";
-import { raisedRevision, raiseMax } from "../../../base/revisions/revision-bump.js";
+import { mayHaveReached, raisedRevision, raiseMax } from "../../../base/revisions/revision-bump.js";
 import type { PlannedSkip, Skip } from "../../../base/revisions/skips.js";
 import type { MetaTable } from "../file/small-tables.js";
 import type { CommandBody } from "../types.js";
@@ -45,7 +45,8 @@ export function readPlannedSkip(meta: MetaTable): PlannedSkip | undefined {
 export function planSkip(meta: MetaTable, known: number): void {
   const revision = meta.number("revision") ?? 1;
   const earlier = readPlannedSkip(meta) ?? { shared: revision, known: revision };
-  const planned: PlannedSkip = { ...earlier, known: Math.max(earlier.known, known, revision) };
+  const reached = mayHaveReached(readSkips(meta), revision);
+  const planned: PlannedSkip = { ...earlier, known: Math.max(earlier.known, known, reached) };
   assertRaiseFits(planned.known);
   meta.putText("planned_skip", JSON.stringify(planned));
 }

@@ -2,7 +2,12 @@
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../../proto/status.js";
-import { raisedRevision, raiseMax, revisionMargin } from "../../../../src/base/revisions/revision-bump.js";
+import {
+  mayHaveReached,
+  raisedRevision,
+  raiseMax,
+  revisionMargin,
+} from "../../../../src/base/revisions/revision-bump.js";
 import { countBack } from "../../../../src/base/revisions/skips.js";
 import { findDamage } from "../../../../src/server/state/file/inspect-state-file.js";
 import { restoreState } from "../../../../src/server/state/file/restore.js";
@@ -97,6 +102,14 @@ it("plans a skip in a restore, keeps the highest known revision through a second
   expect([restore({ known: second + 70 }), restore({ known: 0 }), restore(0n)]).toEqual([planned, planned, undefined]);
 });
 
+it("plans a skip beyond the writes that a busy cluster may have made since its last one", () => {
+  for (let count = 0; count < 20; count += 1) fixture.put("a", "busy");
+  fixture.state.exportTo(join(fixture.dir, "state-2.db"));
+  restoreState({ dir: fixture.dir, file: "state-2.db", clusterId, members: [], bumpRevision: { known: 0 } });
+  fixture.reopen({ file: "state-2.db" });
+  expect(fixture.reader.plannedSkip()).toEqual({ shared: second + 20, known: second + 220 });
+});
+
 describe("arithmetic", () => {
   it("counts only the revisions that exist", () => {
     const back = (count: number) => countBack(fixture.reader.skips(), second + 2, count);
@@ -109,6 +122,13 @@ describe("arithmetic", () => {
     const restored = raisedRevision(120, nowMs);
     const forced = raisedRevision(restored + 5000, nowMs + 1000);
     expect([forced - restored, raisedRevision(120, nowMs + 2000) - forced]).toEqual([10_000, 10_000]);
+  });
+
+  it.for([1000, 9999, 50_000])("raises by the margin after a minute of %i writes a second", (rate) => {
+    const next = raisedRevision(120, nowMs);
+    const revision = next + 60 * rate;
+    const raised = raisedRevision(mayHaveReached([{ shared: 120, last: 120, next }], revision), nowMs + 60_000);
+    expect(raised - revision).toBeGreaterThanOrEqual(revisionMargin);
   });
 
   it.for([
