@@ -56,8 +56,12 @@ export async function checkKeysOrdered(
     await session.raw.kv.range({ key, revision: certain, countOnly: true }, session.deadline());
     return moments.length > 0;
   };
+  const trueIfCompacted = (error: unknown): boolean => {
+    if (session.isError(error, "Compacted")) return true;
+    throw error;
+  };
   for (const keys of count > 0 ? changes : [])
-    if (await mayHaveChanged(keys).catch(() => true)) checkOrdered(found, flag);
+    if (await mayHaveChanged(keys).catch(trueIfCompacted)) checkOrdered(found, flag);
 }
 
 /** Validates the flags and returns a function that looks up the revision. Throws Failure (exit code 128) for invalid flags. */
