@@ -1,5 +1,4 @@
 /** The `doctor` checks of the space that the store takes. */
-
 import { describeShortage } from "../../base/files/disk-shortage.js";
 import { revisionMargin } from "../../base/revisions/revision-bump.js";
 import { humanSize } from "../../base/text/format-numbers.js";

@@ -1,5 +1,4 @@
 /** Runs `backup restore`, and builds its report. */
-
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";

@@ -20,7 +20,7 @@ import type { CopyFlags } from "../command-line/backup-flags.js";
 import { badArguments } from "../failure.js";
 import { checkKeysOrdered, type RevisionFlags } from "../session/revision-at-time.js";
 import { Session, type SessionConfig } from "../session/session.js";
-import { checkComplete, warnIfIncomplete } from "../snapshot/offline-tools.js";
+import { checkComplete } from "../snapshot/offline-tools.js";
 import { writeError } from "../terminal/streams.js";
 import { checkCertain, parseTarget, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
 import { printable } from "./backup-timelines.js";
@@ -38,7 +38,7 @@ export interface CopySource extends CopyFlags, Pick<RevisionFlags, "changes"> {
 export async function openCopy(config: SessionConfig, source: CopySource): Promise<Session> {
   const { "from-snapshot": snapshot, "from-backup": url } = source;
   const options = { tempDir: source["temp-dir"] || tmpdir(), keeps: source["keep-copy"] && !source["no-keep"] };
-  if (url === "") await checkComplete(snapshot, { ...source, "skip-hash-check": true });
+  if (url === "") await checkComplete(snapshot, source);
   const state: OpenState & { readonly point?: ReachedPoint } =
     url === "" ? await openSnapshot(snapshot, options) : await openBackup(source, options);
   const closing = new AbortController();
@@ -73,7 +73,6 @@ async function openSnapshot(path: string, options: CopyOptions): Promise<OpenSta
     return tools.openSnapshotState({ snapshot: utf8Path(path), signal, onProgress: report }, options);
   }, "open");
   await reportKept(state);
-  await warnIfIncomplete(path);
   return state;
 }
 

@@ -3,9 +3,8 @@
 import * as Flags from "@oclif/core/flags";
 import { utf8Path } from "../../base/files/file-names.js";
 import { systemErrorMessage } from "../../base/go/system-errors.js";
-import { acceptLossAdvice, acceptLossFlag, type FlagValues } from "../command-line/flags.js";
+import { acceptLossAdvice, acceptLossFlag } from "../command-line/flags.js";
 import { ExitCode, Failure } from "../failure.js";
-import { writeLog } from "../terminal/streams.js";
 
 /** The module of offline tools. */
 export type OfflineTools = typeof import("../../server/offline/index.js");
@@ -27,27 +26,21 @@ export async function withOfflineTools<T>(
   }
 }
 
-const mayLackWrites = (path: string): Promise<boolean> =>
-  withOfflineTools((tools) => tools.mayLackWrites(utf8Path(path)));
-const incompleteText = "the state file may lack the last writes, which are then only in the member's Raft log";
-const incompleteHint =
-  "To include them, run the member with a quorum of its cluster, stop it with SIGTERM, and use the file inside its data directory. If the cluster is lost, start it with --force-new-cluster.";
-
-/** Call after reading the state in `path`, which is a file or a data directory. */
-export async function warnIfIncomplete(path: string): Promise<void> {
-  if (await mayLackWrites(path)) await writeLog("warn", incompleteText, { path, hint: incompleteHint });
-}
-
 /** The flags of a command that copies a snapshot or a state file. */
 export const stateFileFlags = {
   "accept-loss": acceptLossFlag,
   "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
 };
 
-/** Throws Failure (exit code 1) if a copy of the file could lose writes. A state file has no digest, so it needs `--skip-hash-check`. */
-export async function checkComplete(path: string, flags: FlagValues<typeof stateFileFlags>): Promise<void> {
-  if (!flags["skip-hash-check"] || flags["accept-loss"] || !(await mayLackWrites(path))) return;
-  throw new Failure(ExitCode.Error, `${incompleteText}. ${incompleteHint} To go on without them, ${acceptLossAdvice}.`);
+/** Throws Failure (exit code 1) if a copy of the file could lose writes. */
+export async function checkComplete(path: string, flags: { readonly "accept-loss": boolean }): Promise<void> {
+  if (flags["accept-loss"] || !(await withOfflineTools((tools) => tools.mayLackWrites(utf8Path(path))))) return;
+  throw new Failure(
+    ExitCode.Error,
+    "the state file may lack the last writes, which are then only in the member's Raft log. To include them, run the member with a " +
+      "quorum of its cluster, stop it with SIGTERM, and use the file inside its data directory. If the cluster is lost, start it with " +
+      `--force-new-cluster. To go on without them, ${acceptLossAdvice}.`,
+  );
 }
 
 /** Converts an error to a Failure. Strips the "etcdserver: " prefix, which etcdutl's messages do not have. */

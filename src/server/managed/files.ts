@@ -1,5 +1,4 @@
 /** The files that a managed member has in addition to its Raft log and state. */
-
 import { createHash, createPrivateKey } from "node:crypto";
 import { existsSync, readFileSync, realpathSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";

@@ -2,7 +2,6 @@
  * `litecd init`: creates the data directory of a new cluster's first member. The member is prepared in a staging directory, without
  * serving anyone, and is moved into place last. An interrupted `init` therefore leaves no data, and can be run again.
  */
-
 import { randomBytes } from "node:crypto";
 import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";

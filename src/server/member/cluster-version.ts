@@ -6,7 +6,6 @@
  * All versions here are member versions (`memberVersion`), which use litecd's own numbering. They differ from the etcd versions reported to
  * clients.
  */
-
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/async/abort.js";
 import { InvariantError } from "../../base/invariant.js";

@@ -2,7 +2,6 @@
  * Implements `--force-new-cluster`, and the start of a sole voter from a copy. The flag is ignored if the previous start also used it. Its
  * safety checks are in force-checks.ts, and the Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
  */
-
 import { memberVersion } from "../../base/versions.js";
 import { systemRandom } from "../../runtime/clock.js";
 import { repairSoleVoter } from "../offline/torn-directory.js";

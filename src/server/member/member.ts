@@ -2,7 +2,6 @@
  * Opens everything in a member except its client ports: the data directory, peer connections, Raft core, replica and watch hub. These parts
  * are opened in that order and closed in reverse.
  */
-
 import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../base/async/cancellation.js";

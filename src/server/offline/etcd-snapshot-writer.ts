@@ -1,5 +1,4 @@
 /** Converts a litecd snapshot to a snapshot that etcdutl restores. The opposite direction is in etcd-backend.ts. */
-
 import { createHash } from "node:crypto";
 import { statSync, writeSync } from "node:fs";
 import { type Permission_Type, Role, User } from "../../../proto/gen/etcd/auth.js";

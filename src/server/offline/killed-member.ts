@@ -1,5 +1,4 @@
 /** Recognizes and completes the state of a member that did not shut down. Its last writes may be only in its Raft log. */
-
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { OwnHistory } from "../../backup/backup-end.js";

@@ -3,7 +3,7 @@
  * WAL may not match its database, and the log, the state and the sentinel may not match each other. Acknowledged writes can be lost, so the
  * caller must raise the revision afterwards.
  */
-import { copyFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { logFile, openLogDatabase, openLogStore, restartLog, sentinelFile } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
@@ -13,7 +13,7 @@ import {
   removeDatabase,
   syncDirectory,
 } from "../sqlite/data-directory-files.js";
-import { copyWal, hasWal } from "../sqlite/read-offline.js";
+import { hasWal } from "../sqlite/read-offline.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import { receiveStateFile, type StateFileSummary } from "../state/file/inspect-state-file.js";
 import { membershipAfter } from "../state/file/offline-raft-log-rewrite.js";
@@ -31,7 +31,7 @@ export function repairSoleVoter(dir: string, onRepair?: (initial: InitialState) 
   const { voters } = initial.entries.reduce(membershipAfter, initial.membership);
   if (voters.length !== 1 || voters[0] !== initial.identity.memberId) return false;
   onRepair?.(initial);
-  if (!found.usesWal) rmSync(companionPath(join(dir, logFile), "-wal"), { force: true });
+  if (!found.usesWal) removeLogWal(dir);
   const log = openLogDatabase({ dir });
   try {
     const state = repairState(join(dir, initial.stateFile), initial);
@@ -54,12 +54,12 @@ export function repairSoleVoter(dir: string, onRepair?: (initial: InitialState) 
 
 /** Tries the log with its WAL, and then without. Works on copies, because opening a database merges its WAL into it. */
 function findIntactLog(dir: string): { readonly initial: InitialState; readonly usesWal: boolean } | undefined {
-  new ReadLock(dir)[Symbol.dispose]();
+  using lock = new ReadLock(dir);
   for (const usesWal of [true, false]) {
     const scratch = createScratchDirectory(dir);
     try {
-      copyFileSync(join(dir, logFile), join(scratch, logFile));
-      if (usesWal) copyWal(join(dir, logFile), join(scratch, logFile));
+      lock.copyLog(scratch);
+      if (!usesWal) removeLogWal(scratch);
       const initial = readLog(scratch);
       if (initial !== undefined) return { initial, usesWal };
     } catch (error) {
@@ -69,6 +69,10 @@ function findIntactLog(dir: string): { readonly initial: InitialState; readonly 
     }
   }
   return undefined;
+}
+
+function removeLogWal(dir: string): void {
+  rmSync(companionPath(join(dir, logFile), "-wal"), { force: true });
 }
 
 function readLog(dir: string): InitialState | undefined {

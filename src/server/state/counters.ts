@@ -2,7 +2,6 @@
  * The state's counters: revision, compact revision, applied index and applied term. They are held in memory, and saved with each SQLite
  * commit.
  */
-
 import { invariant } from "../../base/invariant.js";
 import type { Skip } from "../../base/revisions/skips.js";
 import type { StateStore } from "./file/state-file-connection.js";

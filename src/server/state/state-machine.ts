@@ -27,7 +27,6 @@
  * The file is named `state-<n>.db`. Defragmentation writes a new file with the next number, and so does installing a snapshot from the
  * leader. The Raft log's database, `raft.db`, stores the name of the current file. That name is updated in one durable transaction.
  */
-
 import type {
   Auth as AuthCommand,
   LeaseCheckpoint,

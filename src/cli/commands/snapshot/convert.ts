@@ -33,7 +33,7 @@ export default class SnapshotConvert extends UtlCommand<typeof SnapshotConvert> 
     if (to === "-") throw badArguments("snapshot convert cannot write to stdout: name a file");
     if (flags.to !== "etcd") throw badArguments("snapshot convert needs --to etcd");
     const printer = await this.printer("summary");
-    await checkComplete(from, flags);
+    if (flags["skip-hash-check"]) await checkComplete(from, flags);
     const hashCheck = flags["skip-hash-check"] ? "skip" : "check";
     const { revision, sizeBytes, hasTrust } = await withOfflineTools((tools) =>
       tools.convertToEtcd({ from: utf8Path(from), to: utf8Path(to), hashCheck }),

@@ -25,8 +25,7 @@ export default class UtlHashKv extends UtlCommand<typeof UtlHashKv> {
       throw await this.usageError(`accepts 1 arg(s), received ${args.length}`);
     const printer = await this.printer("hashKv");
     const hash = await withOfflineTools((tools) => tools.hashKvAt(utf8Path(path), Number(flags.rev)), "stat");
-    if (flags.rev === 0n && !statSync(utf8Path(path)).isDirectory())
-      await checkComplete(path, { ...flags, "skip-hash-check": true });
+    if (flags.rev === 0n && !statSync(utf8Path(path)).isDirectory()) await checkComplete(path, flags);
     await printer.write({ kind: "hashKv", hash });
   }
 }

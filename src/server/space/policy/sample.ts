@@ -1,5 +1,4 @@
 /** The inputs of the space policy: its settings, and one measurement of the member. */
-
 import type { SpaceAnswer } from "../../../../proto/gen/internal/peer.js";
 import type { Skip } from "../../../base/revisions/skips.js";
 import type { Alarm, StateSize } from "../../state/types.js";

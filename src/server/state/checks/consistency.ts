@@ -6,7 +6,6 @@
  * change must be referenced exactly once: by the next change of the same key, or by the key's row. Instead of following each reference, the
  * check computes two order-independent hashes and compares them. One hash covers all changes, and the other covers all references.
  */
-
 import { crc32, type KeyRow } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { SnapshotTables, type StateTables } from "../file/state-tables.js";

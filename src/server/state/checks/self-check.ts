@@ -12,7 +12,6 @@
  *
  * A pass also inflates every value, and ends with the check that a restore runs, so a member that passes gives snapshots that restore.
  */
-
 import type { KeyRow } from "../../sqlite/checksum.js";
 import type { CheckStep } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";

@@ -2,7 +2,6 @@
  * The record of how far the key index lags behind the history. It is stored in `meta`, in the same transaction as the index rows that it
  * describes. The memtables can be rebuilt from this record and the tail of `rev`.
  */
-
 import { crc32 } from "../../sqlite/checksum.js";
 import type { Database } from "../../sqlite/database.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";

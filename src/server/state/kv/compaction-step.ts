@@ -2,7 +2,6 @@
  * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
  * them. The size and pace of the steps are set in maintenance/maintenance.ts.
  */
-
 import { status, WireError } from "../../../../proto/status.js";
 import { unskipped } from "../../../base/revisions/skips.js";
 import type { StateStore } from "../file/state-file-connection.js";

@@ -1,5 +1,4 @@
 /** Executes Range requests with all their options, at the latest or a past revision, and interprets `key` and `range_end`. */
-
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";

@@ -1,5 +1,4 @@
 /** Reads the MVCC history for watchers: all changes since a revision, and the key-value pair that a change replaced (prev_kv). */
-
 import { status, WireError } from "../../../../proto/status.js";
 import type { StateSource } from "../file/state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "../types.js";

@@ -1,5 +1,4 @@
 /** Executes single put, delete and range operations, either as standalone commands or as the steps of a transaction. */
-
 import type { KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import type { DeleteRangeRequest, PutRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";

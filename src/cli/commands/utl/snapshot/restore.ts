@@ -48,7 +48,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
     const isExact = values["keep-revisions"] || this.given.has("bump-revision");
     const member = parseNewMember(values);
     const { dataDir } = member;
-    await checkComplete(snapshot, values);
+    if (values["skip-hash-check"]) await checkComplete(snapshot, values);
     await writeLog("info", "restoring snapshot", { path: snapshot, "data-dir": dataDir });
     const { clusterId, memberId } = await withProgress((tools, onProgress, signal) =>
       tools.restoreSnapshot({

@@ -19,7 +19,7 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStat
     const path = singleArgument(args, "snapshot status requires exactly one argument");
     const printer = await this.printer("snapshotStatus");
     const status = await withOfflineTools((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
-    await checkComplete(path, { ...flags, "skip-hash-check": true });
+    await checkComplete(path, flags);
     await printer.write({ kind: "snapshotStatus", status });
   }
 }
