@@ -4,9 +4,10 @@ import { createQueue, runWhileLeading } from "../../dist/lib/concurrency.js";
 import { createClient, op } from "../../dist/lib/index.js";
 
 const client = createClient({ endpoints: process.argv[2] });
-const options = { ttl: 2, onError: () => {} };
+const options = { ttl: 2, onError: (error) => console.error(error.message) };
 
 async function lead(leadership, signal) {
+  console.error(`leading with token ${leadership.fencingToken}`);
   const write = () =>
     client.txn({ if: [leadership.guard()], then: [op.put("leader", String(leadership.fencingToken))] });
   while (!signal.aborted) await write().then(() => sleep(20));

@@ -3,9 +3,9 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFailed, onTestFinished } from "vitest";
 import { createQueue, leader } from "../../src/client/concurrency/index.js";
-import { createClient } from "../../src/client/index.js";
+import { createClient, type Kv } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { SeededRandom } from "../crash/plan.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -16,16 +16,26 @@ import { seedOfRun, underTest } from "../support/settings.js";
 const soon = { timeout: 60_000, interval: 50 };
 const script = fileURLToPath(new URL("queue-worker.mjs", import.meta.url));
 
-async function startWorker(cluster: Cluster, lines: string[]) {
+async function startWorker(cluster: Cluster, lines: string[], log: string[]) {
   const proxies = await Promise.all(cluster.endpoints.map((endpoint) => startTcpProxy(`http://${endpoint}`)));
   const child = spawn(process.execPath, [script, proxies.map(({ endpoint }) => endpoint).join()], {
-    stdio: ["ignore", "pipe", "inherit"],
+    stdio: ["ignore", "pipe", "pipe"],
   });
   createInterface(child.stdout).on("line", (line) => lines.push(line));
+  for (const output of [child.stdout, child.stderr])
+    createInterface(output).on("line", (line) => log.push(`${new Date().toISOString()} worker ${child.pid}: ${line}`));
   child.on("exit", (code) => code !== null && lines.push(`exit ${code}`));
   onTestFinished(async () => void (child.kill("SIGKILL"), await Promise.all(proxies.map((proxy) => proxy.stop()))));
   const flow = (mode: "hold" | "pass") => proxies.forEach((proxy) => proxy.flow({ requests: mode, replies: mode }));
   return { child, flow };
+}
+
+async function listCandidates(client: Kv): Promise<string> {
+  const { kvs } = await client.list({ prefix: "election/" });
+  return (
+    kvs.map(({ key, value, createRevision }) => `${key} (worker ${value}, token ${createRevision})`).join(", ") ||
+    "none"
+  );
 }
 
 const runs = underTest([cheapest("litecd"), etcdIn(realEtcdDirectory)]).map((program, run) => ({
@@ -42,7 +52,9 @@ it.each(runs)(
     await using cluster = await Cluster.start({ program, size: 3, flags: quickTicks });
     await using client = createClient({ endpoints: cluster.endpoints });
     const lines: string[] = [];
-    const workers = await Promise.all([1, 2, 3].map(() => startWorker(cluster, lines)));
+    const log: string[] = [];
+    onTestFailed(() => console.error(log.join("\n")));
+    const workers = await Promise.all([1, 2, 3].map(() => startWorker(cluster, lines, log)));
     const queue = createQueue(client, "jobs");
     const state = { added: 0, isAdding: true };
     const adding = (async () => {
@@ -54,6 +66,7 @@ it.each(runs)(
       let pid = 0;
       await expect.poll(async () => (pid = await leading()), soon).toBeGreaterThan(0);
       const worker = workers.find(({ child }) => child.pid === pid) ?? expect.unreachable();
+      log.push(`${new Date().toISOString()} deposing worker ${pid}`);
       fault(worker);
       await expect.poll(async () => [0, pid].includes(await leading()), soon).toBe(false);
       await heal(worker);
@@ -62,7 +75,7 @@ it.each(runs)(
       () =>
         depose(
           ({ child }) => child.kill("SIGKILL"),
-          async () => workers.push(await startWorker(cluster, lines)),
+          async () => workers.push(await startWorker(cluster, lines, log)),
         ),
       () =>
         depose(
@@ -80,10 +93,17 @@ it.each(runs)(
         await member.start();
       },
     ];
-    await expect.poll(() => client.count({ prefix: "election/" }), soon).toBe(3);
-    for (const plan = [...faults, ...faults.slice(1)]; plan.length > 0; )
-      await plan.splice(random.below(plan.length), 1)[0]?.();
-    state.isAdding = false;
+    try {
+      await expect.poll(() => client.count({ prefix: "election/" }), soon).toBe(3);
+      for (const plan = [...faults, ...faults.slice(1)]; plan.length > 0; )
+        await plan.splice(random.below(plan.length), 1)[0]?.();
+    } catch (error) {
+      // The cluster has stopped by the time that `onTestFailed` runs.
+      log.push(`election keys: ${await listCandidates(client).catch(String)}`);
+      throw error;
+    } finally {
+      state.isAdding = false;
+    }
     await adding;
     await expect.poll(() => queue.size(), soon).toEqual({ pending: 0, dead: 0 });
 
