@@ -11,8 +11,13 @@ async function lead(leadership, signal) {
   const write = () =>
     client.txn({ if: [leadership.guard()], then: [op.put("leader", String(leadership.fencingToken))] });
   while (!signal.aborted) await write().then(() => sleep(20));
-  // The next leader is elected only if this one's key is gone, as it is once its lease has expired.
-  while (BigInt((await client.get("leader")).value) <= leadership.fencingToken) await sleep(20);
+  // Not awaited: this process campaigns again only after `lead` returns, and it may be the only one left to write a later token.
+  writeLate(leadership.fencingToken, write).catch(options.onError);
+}
+
+/** Calls `write` once a later leader has written. That leader was elected only after the former leader's key was gone. */
+async function writeLate(token, write) {
+  while (BigInt((await client.get("leader"))?.value ?? 0) <= token) await sleep(20);
   console.log(`late write: ${(await write()).succeeded}`);
 }
 
