@@ -8,8 +8,8 @@ import { RevisionFeed } from "../../../src/cli/transfer/move-cluster/revision-fe
 
 const last = 70_500;
 
-/** Reads until the feed ends or has caught up. `store` may change meanwhile. */
-async function read(store: { valueBytes: number; compacted: number }, onTaken = () => {}) {
+/** Reads until the feed ends or has caught up. `store` may change meanwhile, and has skipped `skipped` revisions after `last`. */
+async function read(store: { valueBytes: number; compacted: number; skipped?: number }, onTaken = () => {}) {
   const value = new Uint8Array(store.valueBytes);
   let [open, openMax] = [0, 0];
   const watch = ({ startRevision }: { startRevision: bigint }) => {
@@ -18,7 +18,7 @@ async function read(store: { valueBytes: number; compacted: number }, onTaken = 
     async function* responses() {
       for (let from = Number(startRevision); from <= last; from += 1_000) {
         await delay(1);
-        const header = { revision: BigInt(last) };
+        const header = { revision: BigInt(last + (store.skipped ?? 0)) };
         if (from < store.compacted) yield WatchResponse.fromPartial({ canceled: true, compactRevision: 1n });
         const length = Math.min(1_000, last + 1 - from);
         const events = Array.from({ length }, (_, at) => ({ kv: { value, modRevision: BigInt(from + at) } }));
@@ -28,7 +28,8 @@ async function read(store: { valueBytes: number; compacted: number }, onTaken = 
     }
     return { close, [Symbol.asyncDispose]: close, [Symbol.asyncIterator]: responses };
   };
-  const feed = new RevisionFeed({ raw: { watch } } as unknown as MovingCluster, 1n);
+  const isReadable = async (revision: bigint) => revision <= last;
+  const feed = new RevisionFeed({ raw: { watch }, isReadable } as unknown as MovingCluster, 1n);
   const numbers: number[] = [];
   while (numbers.length < last - 1 && feed.ending === undefined) {
     const revisions = await feed.take(1_000);
@@ -43,6 +44,10 @@ async function read(store: { valueBytes: number; compacted: number }, onTaken = 
 
 it("reads a backlog in order through up to 32 watches", async () => {
   expect(await read({ valueBytes: 10, compacted: 0 })).toMatchObject({ count: last - 1, openMax: 32 });
+});
+
+it("does not wait for revisions that a recovery has skipped", async () => {
+  expect(await read({ valueBytes: 10, compacted: 0, skipped: 1e11 })).toMatchObject({ count: last - 1, openMax: 32 });
 });
 
 it("uses one watch for large values", async () => {

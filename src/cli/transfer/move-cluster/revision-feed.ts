@@ -40,7 +40,10 @@ export class RevisionFeed implements AsyncDisposable {
   /** Returns an empty list if the source makes no revision within `waitMs`. */
   async take(waitMs: number): Promise<readonly Revision[]> {
     const count = Math.min(this.parts, Number((this.known - this.last) / partRevisions));
-    const revisions = count < 2 ? await this.takeLive(waitMs) : await this.takeParts(count, waitMs);
+    // A part that ends in skipped revisions would never fill.
+    const end = this.last + BigInt(count) * partRevisions;
+    const hasParts = count > 1 && (await this.source.isReadable(end).catch(() => false));
+    const revisions = hasParts ? await this.takeParts(count, waitMs) : await this.takeLive(waitMs);
     if (revisions.length === 0) return revisions;
     const meanBytes = revisions.reduce((sum, revision) => sum + revisionBytes(revision), 0) / revisions.length;
     this.parts = Math.min(partsMax, Math.floor(bytesMax / (2 * meanBytes * Number(partRevisions))));
