@@ -1,6 +1,9 @@
 /** Tests `make-mirror --keep-revisions`: what arrives, and what the mirror refuses. Needs `dist`. */
 import { describe, expect, it } from "vitest";
+import type { Session } from "../../../src/cli/session/session.js";
+import { CopyCheck } from "../../../src/cli/transfer/move-cluster/copy-check.js";
 import { LagMeter } from "../../../src/cli/transfer/move-cluster/lag-meter.js";
+import { MovingCluster } from "../../../src/cli/transfer/move-cluster/moving-cluster.js";
 import { bytes, type EtcdClient, op } from "../../../src/client/index.js";
 import { startEtcd37Gate } from "../../support/network/etcd-3.7-gate.js";
 import { litectl } from "../captured.js";
@@ -237,6 +240,66 @@ describe("make-mirror --keep-revisions", () => {
     await using moving = await Moving.start("litecd", "litecd");
     moving.destination.address = moving.source.address;
     expect((await ended(moving.mirror("--cut-over", "--yes"))).stderr).toContain("it is the same cluster");
+  });
+});
+
+async function force({ cluster }: End): Promise<void> {
+  await cluster.member(1).stop();
+  await cluster.member(1).start(["--force-new-cluster"]);
+}
+const recovered = (end: End) => oneKey(end).then(() => force(end));
+
+/** Returns a cluster whose HashKV reports no hash, as that of a member that lags. */
+const withoutHash = ({ client }: End) => {
+  const raw = {
+    kv: client.raw.kv,
+    watch: client.raw.watch.bind(client.raw),
+    maintenance: { hashKV: async () => ({}) },
+  };
+  return new MovingCluster({ client, raw, longDeadline: () => ({}) } as unknown as Session);
+};
+
+describe("make-mirror from a source that has skipped revisions", () => {
+  it.each<Server>(["litecd", "etcd"])("moves to %s", async (to) => {
+    await using moving = await Moving.start("litecd", to, recovered);
+    await moving.follow();
+    const { header } = await moving.source.client.put("key", "2");
+    await moving.cutOver();
+    expect(await moving.destination.client.get("key")).toMatchObject({ value: "2", modRevision: header.revision });
+  });
+
+  it("compares the clusters without hashes, at the end of the skip and after it", async () => {
+    await using moving = await Moving.start("litecd", "litecd", recovered);
+    const { source, destination } = moving;
+    const check = () => new CopyCheck({ source: withoutHash(source), destination: withoutHash(destination) }).latest();
+    const end = await check();
+    for (const value of ["a", "same"]) await source.client.put("key", value);
+    for (const value of ["b", "same"]) await destination.client.put("key", value);
+    await expect(check()).rejects.toThrow(`revision ${end + 1n} has other changes`);
+  });
+
+  it("stops if the source skips later, even while it is idle", async () => {
+    await using moving = await Moving.start("litecd", "litecd", oneKey);
+    await force(moving.source);
+    const message = "lacks revision 3, as after a restore or recovery of the source";
+    const mirror = moving.mirror();
+    await expect
+      .poll(() => [mirror.exit, mirror.stderr], { timeout: 20_000 })
+      .toEqual([1, expect.stringContaining(message)]);
+    expect(await moving.refusal()).toContain(message);
+    expect(await acceptsWrites(moving.source)).toBe(true);
+  });
+
+  it("stops at the first write after a skip, which a mirror of keys copies", async () => {
+    await using moving = await Moving.start("litecd", "litecd", oneKey);
+    const { source, destination } = moving;
+    const mirror = await moving.follow();
+    await force(source);
+    await source.client.put("key", "2");
+    expect([(await ended(mirror)).exit, mirror.stderr]).toEqual([1, expect.stringContaining("lacks revision 3")]);
+    await source.client.put("done", "");
+    await moving.succeed(["make-mirror", "--rev=3", "--until=done", destination.address]);
+    expect((await destination.client.get("key"))?.value).toBe("2");
   });
 });
 

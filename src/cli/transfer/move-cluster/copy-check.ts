@@ -71,19 +71,20 @@ export class CopyCheck {
       withRevisions: true,
     }).run())
       if (first !== undefined) throw differs(`the key ${goQuote(first.key)} differs at revision ${revision}`);
+    // The end of a skip has no event to wait for. Only a snapshot from after the skip gives a destination that revision.
+    if (!(await source.isReadable(revision - 1n))) return;
     const different = await this.firstDifference(await this.oldest(), revision);
     if (different !== undefined) throw differs(`revision ${different} has other changes`);
   }
 
   /** Compares the revisions after `after`. Returns the first that differs, or that a compaction has removed meanwhile. */
   private async firstDifference(after: bigint, last: bigint): Promise<bigint | undefined> {
-    if (after >= last) return undefined;
     await using here = new RevisionReader(this.move.source, after);
     await using there = new RevisionReader(this.move.destination, after);
     for (let number = after; number < last; ) {
       const revision = await here.next();
-      if (revision === undefined || !isSameRevision(revision, await there.next())) return number + 1n;
-      number = revision.number;
+      number = revision?.number ?? number + 1n;
+      if (revision === undefined || !isSameRevision(revision, await there.next())) return number;
     }
     return undefined;
   }
@@ -113,7 +114,9 @@ function differs(how: string): NotACopy {
 }
 
 export function compactedSource(revision: bigint): NotACopy {
-  return new NotACopy(`the source has compacted its history past revision ${revision}, at which the destination is`);
+  return new NotACopy(
+    `the source has compacted its history past revision ${revision}, at which the destination is, or lost it in a restore or recovery`,
+  );
 }
 
 /** Reads revisions that are known to exist. */

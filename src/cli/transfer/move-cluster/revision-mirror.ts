@@ -119,6 +119,7 @@ export class RevisionMirror {
         revisions = writer.unapplied(revisions);
       } while (revisions.length > 0);
       if (performance.now() < syncDueMs) continue;
+      await this.untilOutage(() => this.refuseSkip());
       await this.untilOutage(() => leases.sync().then(() => this.copyCompaction()));
       syncDueMs = performance.now() + leaseSyncMs;
     }
@@ -129,11 +130,15 @@ export class RevisionMirror {
 
   private withoutGaps(revisions: readonly Revision[]): readonly Revision[] {
     const gap = revisions.findIndex(({ number }, at) => number !== this.revision + BigInt(at + 1));
-    if (gap !== -1)
-      throw new NotACopy(
-        `the source's history lacks revision ${this.revision + BigInt(gap + 1)}, as after a restore or recovery of the source`,
-      );
+    if (gap !== -1) throw missingRevision(this.revision + BigInt(gap + 1));
     return revisions;
+  }
+
+  /** A skip has no event, so the feed of an idle source shows no gap. A compaction would make both revisions unreadable. */
+  private async refuseSkip(): Promise<void> {
+    const { source } = this.move;
+    const hasNext = await ignoreError(source.isReadable(this.revision + 1n), "FutureRev");
+    if (hasNext === false && (await source.isReadable(this.revision))) throw missingRevision(this.revision + 1n);
   }
 
   /** Runs one step. An outage of either cluster must not end the mirror, because the destination's leases would then expire. */
@@ -162,4 +167,8 @@ export class RevisionMirror {
       await sleep(tickMs, signal);
     }
   }
+}
+
+function missingRevision(revision: bigint): NotACopy {
+  return new NotACopy(`the source's history lacks revision ${revision}, as after a restore or recovery of the source`);
 }
