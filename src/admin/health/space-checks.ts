@@ -3,6 +3,7 @@ import { describeShortage } from "../../base/files/disk-shortage.js";
 import { revisionMargin } from "../../base/revisions/revision-bump.js";
 import { humanSize } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
+import { compareVersions } from "../../base/versions.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import {
@@ -21,6 +22,7 @@ import {
   hasAutoMaintenance,
   highQuotaUsage,
   isResponding,
+  metricOf,
   noFindings,
   percent,
   restoreQuorumAdvice,
@@ -130,18 +132,18 @@ const retainedRevisionsMax = 20_000_000;
 function historyGrows(facts: Facts): Outcome {
   if (facts.members.some(hasAutoMaintenance)) return noFindings;
   const unseen: SkippedCheck[] = [];
-  for (const [member, { header }] of statuses(facts)) {
+  for (const [member, { header, version }] of statuses(facts)) {
     const compacted = getCompactRevision(member);
     if (compacted === undefined) {
       unseen.push({ member: memberName(member), why: "the member does not report its compact revision" });
       continue;
     }
-    const isNever = compacted <= 0;
-    const skips = member.metrics.kind === "known" ? member.metrics.value.sum("litecd_skipped_revisions") : undefined;
-    const retained = Number(header?.revision ?? 0n) - Math.max(0, compacted) - (skips ?? 0);
-    // Without the metric, this many revisions are taken for a skip.
-    if (skips === undefined && retained >= revisionMargin) return noFindings;
+    const [isNever, revision] = [compacted <= 0, Number(header?.revision ?? 0n)];
+    const retained = revision - Math.max(0, compacted) - (metricOf(member, "litecd_skipped_revisions") ?? 0);
     if (retained < (isNever ? neverCompactedRevisionsMin : retainedRevisionsMax)) return noFindings;
+    // Every skip ends above the margin, and a server before 3.7 is etcd, which never skips.
+    if (member.metrics.kind === "unknown" && revision > revisionMargin && compareVersions(version, "3.7") >= 0)
+      return skipped(member.metrics, memberName(member));
     return found({
       level: "warning",
       what: isNever
@@ -159,7 +161,7 @@ function historyGrows(facts: Facts): Outcome {
 
 function getCompactRevision({ hash, metrics }: MemberFacts): number | undefined {
   if (hash.kind === "known") return Number(hash.value.compactRevision);
-  return metrics.kind === "known" ? metrics.value.sum("etcd_debugging_mvcc_compact_revision") : undefined;
+  return metricOf({ metrics }, "etcd_debugging_mvcc_compact_revision");
 }
 
 const idleLeasesMax = 1_000;
