@@ -16,7 +16,7 @@ import { mapConcurrently } from "../../../src/base/async/map-concurrently.js";
 import { prefixInterval } from "../../../src/base/keys/keys.js";
 import { createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { serverTargets } from "../../cli/servers.js";
-import { Member } from "../../support/member.js";
+import { litecd, Member } from "../../support/member.js";
 
 const label = ({ revision, kind, key }: KeyChange): string => `${revision} ${kind} ${key}`;
 const labels = (part: LogPart): string[] =>
@@ -162,6 +162,27 @@ describe.each(serverTargets)("the change log of $name", ({ program }) => {
       /^failed to read the history up to revision 2: the server sent neither changes nor progress for 2s; check/,
     );
   });
+});
+
+it("reads across skipped revisions, and reports only a real compaction", async () => {
+  await using member = await Member.create(litecd);
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint });
+  const source = sourceFor(client, "a/");
+  const expected: string[] = [];
+  const put = async (key: string) => expected.push(`${(await client.put(key, "")).header.revision} created ${key}`);
+  for (const key of ["a/1", "a/2", "a/3"]) await put(key);
+  await member.stop();
+  await member.start(["--force-new-cluster"]);
+  const end = await currentRevision(source);
+  expect([end > 1e9, await forwards(source), await backwards(source, 2)]).toEqual([true, expected, expected]);
+  for (const key of ["a/4", "a/5"]) await put(key);
+  expect([await forwards(source), await backwards(source, 2)]).toEqual([expected, expected]);
+  expect(await forwards(source, 5n)).toEqual(expected.slice(3));
+  expect(await forwards(source, end + 1n)).toEqual(expected.slice(3));
+  await client.compact(3n);
+  expected.unshift("3 compacted");
+  expect([await forwards(source), await backwards(source, 2)]).toEqual([expected, expected]);
 });
 
 /** Returns a client whose watches pass their progress requests through `intercept`. */

@@ -74,6 +74,16 @@ describe("automatic compaction", () => {
     expect(compaction.due(20 * minuteMs, 500)).toBeUndefined();
     expect(compaction.due(25 * minuteMs, 501)).toBe(401);
   });
+
+  it("does not count skipped revisions", () => {
+    const skips = [
+      { shared: 50, last: 50, next: 1e9 },
+      { shared: 1e9 + 20, last: 1e9 + 20, next: 2e9 },
+    ];
+    const due = (retentionRevisions: number) =>
+      new Retention({ kind: "revision", retentionRevisions }, 0).due(5 * minuteMs, 2e9 + 10, skips);
+    expect([5, 10, 11, 30, 31, 79, 80].map(due)).toEqual([2e9 + 5, 2e9, 1e9 + 19, 1e9, 49, 1, undefined]);
+  });
 });
 
 describe("a member with a retention period", () => {
