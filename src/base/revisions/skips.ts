@@ -20,6 +20,11 @@ export function unskipped(skips: readonly Skip[] | undefined, revision: number):
   return skips?.find(({ last, next }) => last < revision && revision < next)?.next ?? revision;
 }
 
+/** Returns the number of revisions that were skipped after `from`, up to `to`. Neither may be inside a skip. */
+export function countSkipped(skips: readonly Skip[], from: number, to: number): number {
+  return skips.reduce((sum, { last, next }) => sum + (from < next && next <= to ? next - last : 0), 0);
+}
+
 /** Returns the revision that is `count` existing revisions before `revision`. */
 export function countBack(skips: readonly Skip[], revision: number, count: number): number {
   return skips.reduceRight((found, { last, next }) => (found < next ? found - (next - last) : found), revision - count);

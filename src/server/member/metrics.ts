@@ -1,5 +1,7 @@
 /** Updates a member's metrics. Gauges are read at scrape time, and counters are incremented as events occur. */
+
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { countSkipped } from "../../base/revisions/skips.js";
 import { parseMinor, serverVersion, versionForClients } from "../../base/versions.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { Family, Gauge } from "../../serving/metrics/instruments.js";
@@ -132,9 +134,7 @@ export function readMetricsFrom(
   metrics.stateWalSizeBytes.readFrom(() => replica.stateWalBytes());
   metrics.debuggingMvccCurrentRevision.readFrom(() => state.revision());
   metrics.debuggingMvccCompactRevision.readFrom(() => state.compactRevision());
-  metrics.skippedRevisions.readFrom(() =>
-    state.skips().reduce((sum, { last, next }) => sum + (next > state.compactRevision() ? next - last : 0), 0),
-  );
+  metrics.skippedRevisions.readFrom(() => countSkipped(state.skips(), state.compactRevision(), state.revision()));
   metrics.debuggingMvccWatchStreamTotal.readFrom(() => hub.stats().streams);
   metrics.debuggingMvccWatcherTotal.readFrom(() => hub.stats().watchers);
   metrics.debuggingMvccSlowWatcherTotal.readFrom(() => hub.stats().slowWatchers);

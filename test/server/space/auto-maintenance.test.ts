@@ -110,6 +110,17 @@ describe("compaction under pressure", () => {
     expect(cluster.replica(1n).state.compactRevision()).toBeOneOf([12, 13, 14, 15]);
   });
 
+  it("does not count skipped revisions for that half", async () => {
+    await start(1);
+    await cluster.settle(writeMany(1n, 20, () => "k"));
+    const skip = { shared: 21n, next: 5_000_000_000n };
+    await cluster.settle(cluster.replica(1n).propose({ $case: "skipRevisions", value: skip }));
+    await cluster.run(3000);
+    await cluster.settle(writeMany(1n, 9, () => "k"));
+    await cluster.run(3000);
+    expect(cluster.replica(1n).state.compactRevision()).toBeOneOf([12, 13, 14, 15]);
+  });
+
   it("frees the space without hashing the store first", async () => {
     await start(1);
     await cluster.settle(writeMany(1n, 29, () => "k"));

@@ -1,5 +1,5 @@
 /** Chooses the revisions to compact to: by the configured retention, and earlier if space runs low. */
-import { countBack, type Skip } from "../../../base/revisions/skips.js";
+import { countBack, countSkipped, type Skip } from "../../../base/revisions/skips.js";
 import { clearShare } from "./limits.js";
 import type { AutoCompactionRule, Usage } from "./sample.js";
 
@@ -112,7 +112,7 @@ export class PressureCompaction {
   }
 
   /** Must be called at every tick. */
-  observe({ nowMs, usedBytes, revision, compactedRevision, isCompacting }: Usage): void {
+  observe({ nowMs, usedBytes, revision, compactedRevision, isCompacting, skips = [] }: Usage): void {
     this.ages.add({ atMs: nowMs, revision }, this.minAgeMs / samplesPerMinAge);
     const before = this.compactedRevision ?? compactedRevision;
     this.compactedRevision = compactedRevision;
@@ -121,7 +121,9 @@ export class PressureCompaction {
       this.durationMs = nowMs - (this.idleMs ?? nowMs);
       // The minimum age can make each compaction shallow, so consecutive ones count together.
       this.deepRevision ??= before;
-      if (compactedRevision - this.deepRevision >= deepShare * (this.idleRevision - this.deepRevision))
+      const from = this.deepRevision;
+      const countTo = (to: number): number => to - from - countSkipped(skips, from, to);
+      if (countTo(compactedRevision) >= deepShare * countTo(this.idleRevision))
         [this.floorBytes, this.deepRevision] = [usedBytes, compactedRevision];
     }
     if (!isCompacting) [this.idleRevision, this.idleMs] = [revision, nowMs];
@@ -138,14 +140,15 @@ export class PressureCompaction {
    * undefined if no write is blocked.
    */
   due(usage: Usage, blockedBytes: number | undefined): number | undefined {
-    const { nowMs, usedBytes, revision, quotaBytes, budgetBytes, isLeader } = usage;
+    const { nowMs, usedBytes, revision, quotaBytes, budgetBytes, isLeader, skips = [] } = usage;
     // The leader may still be working on the last compaction, so a follower waits about as long again as that compaction took.
     const waitMs = isLeader ? intervalMs : 2 * intervalMs + Math.min(this.durationMs, followerWaitMsMax);
     if (usage.isCompacting || nowMs - this.compactedMs < waitMs) return undefined;
     if (blockedBytes === undefined && usedBytes < this.triggerBytes(budgetBytes, isLeader)) return undefined;
     const compacted = Math.max(usage.compactedRevision, 0);
     const isUrgent = blockedBytes !== undefined && this.floorBytes + blockedBytes >= clearShare * quotaBytes;
-    const wanted = isUrgent ? revision : Math.ceil((compacted + revision) / 2);
+    const retained = revision - compacted - countSkipped(skips, compacted, revision);
+    const wanted = isUrgent ? revision : countBack(skips, revision, Math.floor(retained / 2));
     const target = Math.min(wanted, this.compactableAfter(0, usage));
     if (target <= compacted) return undefined;
     this.compactedMs = nowMs;
