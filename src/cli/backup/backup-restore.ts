@@ -30,13 +30,13 @@ export async function restoreBackup(
   destination: NewMember | string,
   { bumpRevision, marksCompacted, allowsUncertain }: RestoreOptions,
 ): Promise<Report> {
+  const check = (point: ReachedPoint): void => {
+    if (allowsUncertain) return;
+    checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
+    checkOrdered(point, "--rev");
+  };
   const restored = await withBackupSource(source, async (request) => {
     const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
-    const check = (point: ReachedPoint): void => {
-      if (allowsUncertain) return;
-      checkCertain(point, "To restore this state anyway, pass --allow-uncertain");
-      checkOrdered(point, "--rev");
-    };
     const bump = ({ revision }: ReachedPoint): RestoredBackup["bumpRevision"] => {
       const reached = Math.max(known, revision);
       if (bumpRevision !== undefined) return bumpRevision;

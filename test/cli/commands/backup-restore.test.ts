@@ -334,7 +334,14 @@ describe("backup restore", () => {
 
   it("raises the revision at once and drops the history with --mark-compacted alone", async () => {
     const output = backup.path("marked.db");
-    const restored = await json("backup", "restore", backup.url, identity, `--output=${output}`, "--mark-compacted");
+    const restored = (await json(
+      "backup",
+      "restore",
+      backup.url,
+      identity,
+      `--output=${output}`,
+      "--mark-compacted",
+    )) as { new_revision: number };
     expect(restored.new_revision).toBeGreaterThan(1_000_000_009);
     const read = (revision: number) => litectl(["get", "z", `--rev=${revision}`, `--from-snapshot=${output}`]);
     expect((await read(9)).stderr).toContain("required revision has been compacted");
