@@ -6,11 +6,12 @@ import { createReadStream, mkdirSync, rmSync, statSync, writeFileSync } from "no
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { generateIdentity, identityToRecipient } from "age-encryption";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { listStartMarkers } from "../../../src/backup/format/catalog.js";
 import { agentTimeline } from "../../../src/backup/format/names.js";
 import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
 import { readOriginRecord } from "../../../src/server/peer/origin.js";
+import { openStateReader } from "../../../src/server/state/file/open-reader.js";
 import { BackupFixture, writeChain } from "../../server/offline/backup/backup-fixture.js";
 import { BackupWriter, startMs } from "../../support/backup/backup-writer.js";
 import { ManagedCluster } from "../../support/managed.js";
@@ -346,6 +347,11 @@ describe("backup restore", () => {
     const read = (revision: number) => litectl(["get", "z", `--rev=${revision}`, `--from-snapshot=${output}`]);
     expect((await read(9)).stderr).toContain("required revision has been compacted");
     expect(await read(restored.new_revision)).toMatchObject({ exitCode: 0 });
+    // The file may be used twice, so each cluster from it raises the revision again.
+    await run("snapshot", "restore", output, `--data-dir=${backup.path("marked")}`);
+    const state = openStateReader({ dir: backup.path("marked", "member"), file: "state-1.db" });
+    onTestFinished(() => state.close());
+    expect(state.reader.plannedSkip()).toMatchObject({ shared: restored.new_revision });
   });
 
   it("writes a snapshot file for litecd init, and does not overwrite it", async () => {

@@ -104,15 +104,10 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
 function bump(store: StateStore, by: RevisionBump): void {
   const { meta } = store.tables;
   const before = meta.number("revision") ?? 1;
-  if (typeof by !== "bigint") {
-    // A file whose revision the operator has chosen is not raised again.
-    if (meta.text("raised_to") !== `${before}`) planSkip(meta, by.known);
-    return;
-  }
+  if (typeof by !== "bigint") return planSkip(meta, by.known);
   if (by === 0n) return meta.removeText("planned_skip");
   assertRaiseFits(before, by);
   const revision = before + Number(by);
   meta.putNumber("revision", revision);
-  meta.putText("raised_to", `${revision}`);
   compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
 }

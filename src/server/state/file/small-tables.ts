@@ -43,7 +43,7 @@ export type MetaNumber =
   | "merge_revision"
   | "lag_checksum";
 
-/** `raised_to` exists only in a file from `backup restore --bump-revision`, and is the revision that the restore set. */
+/** `raised_to` exists only in a file from an earlier release's `backup restore`. A restore deletes it. */
 type MetaText =
   | "cluster_version"
   | "downgrade_target"
