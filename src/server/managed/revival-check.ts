@@ -8,7 +8,8 @@ import type { TrustDocument } from "./trust-document.js";
 export async function checkRevival(restored: TrustDocument | undefined, given: Authorities): Promise<void> {
   const problem = await findProblem(restored, given);
   if (problem === undefined) return;
-  const otherwise = "or omit --ca-keys to get new CAs, or pass --revive-credentials and repeat the revocations";
+  const otherwise =
+    "or omit --ca-keys to get new CAs, or pass --revive-credentials, which keeps the revocations in the file, and repeat any later ones";
   throw new ConfigError(`${problem}, ${otherwise}`, 2);
 }
 

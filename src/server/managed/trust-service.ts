@@ -7,6 +7,7 @@ import { clientValidityMs, issueCertificate, validFor } from "../../certificates
 import { truncateForLog } from "../../runtime/client-logging.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Requester } from "../api/auth/audit-log.js";
+import { flushBackup } from "../api/backup.js";
 import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth/auth-types.js";
@@ -136,7 +137,8 @@ async function certificateRevoke(parts: TrustParts, request: trust.CertificateRe
   const serial = normalizeSerial(request.serial);
   if (!/^[\da-f]{1,40}$/.test(serial)) throw invalid("a serial number is hexadecimal; see 'litectl cert list'");
   const own = clients.certificateOf(call.context.remote);
-  if (!request.force && own !== undefined && normalizeSerial(own.serialNumber) === serial)
+  const isOwn = own !== undefined && normalizeSerial(own.serialNumber) === serial;
+  if (!request.force && isOwn)
     throw precondition(`certificate ${serial} is the one that you are using; connect with another one, or use --force`);
   const { certificates, authorities } = await audit.record(
     { message: "revoked a client certificate", fields: { serial } },
@@ -153,6 +155,7 @@ async function certificateRevoke(parts: TrustParts, request: trust.CertificateRe
         return { ...document, certificates: [...others, { ...known, revoked: true }] };
       }, call.context),
   );
+  if (!isOwn) await flushBackup(parts);
   const record = certificates.at(-1) as CertificateRecord;
   return { info: wireCertificate(record, caId(authorities.current.client)) };
 }

@@ -40,6 +40,7 @@ export async function checkBeforeForcing(
   options: BootstrapOptions,
   { initial, state }: OwnData,
   seedUrls: readonly string[],
+  action = "--force-new-cluster",
 ): Promise<number> {
   const { config, logger, signal } = options;
   const { identity, entries, firstIndex, previousTerm } = initial;
@@ -58,9 +59,9 @@ export async function checkBeforeForcing(
   });
   if (losses.length > 0 && !config.acceptsLoss)
     throw new ForceRefused(
-      `refusing --force-new-cluster: this member's log ends at term ${own.term}, index ${own.index}, but ${losses.join(", and ")}. ` +
+      `refusing ${action}: this member's log ends at term ${own.term}, index ${own.index}, but ${losses.join(", and ")}. ` +
         `Recover from the best copy, which 'litectl doctor' or 'litectl utl status' names. To give up any later writes, ` +
-        `add --accept-loss, or write "accept-loss" into the file force-new-cluster`,
+        `start with --force-new-cluster --accept-loss, or write "accept-loss" into the file force-new-cluster`,
     );
   if (losses.length > 0) logger.warn("forcing a new cluster although writes may be lost", { accepted: losses });
   if (views.size > 0)

@@ -84,12 +84,15 @@ function openOrRepair(durable: DurableOptions): Stores {
   }
 }
 
-/** If the directory is a copy of a sole voter's, which may have gone on writing, repairs it and raises the revision. */
+/** If the directory is a copy of a sole voter's, which may have gone on writing, repairs it and raises the revision. Rejects like {@link force}. */
 export async function recoverCopy(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
   if (!isCopy(durable.dir) || !repairSoleVoter(durable.dir)) return;
   const { log, state } = openStores(durable);
   try {
-    const forgotten = rewriteLog(options, durable, { log, state }, 0);
+    // kubeadm puts a copy back unattended, and uses no authentication. With it, the copy could revive credentials that the backup revokes.
+    const own = { initial: log.initial, state: state.reader };
+    const known = state.reader.auth().enabled ? await checkBeforeForcing(options, own, [], "to start on a copy") : 0;
+    const forgotten = rewriteLog(options, durable, { log, state }, known);
     // Otherwise the origin stays, so that members which the original has added since can still stop this one.
     if (forgotten.length > 0) await writeOriginRecord(durable.dir, { origin: newOrigin() });
     options.logger.warn(

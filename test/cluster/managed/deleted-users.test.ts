@@ -1,7 +1,7 @@
 /** The certificates of a deleted user, when the name is used again. */
 
 import { X509Certificate } from "node:crypto";
-import { copyFile, mkdtemp, rm } from "node:fs/promises";
+import { copyFile, cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -147,6 +147,27 @@ describe("a certificate from before its user's deletion", () => {
     await expectRefused(late, "was written later than this data");
     await rm(join(directory, "backup"), { recursive: true });
     await expectRefused(late, "cannot be compared");
+  });
+
+  it.for(["revoked", "deleted"])("is not revived by a copy or by a kill right after it was %s", async (how) => {
+    const directory = await mkdtemp(join(tmpdir(), "litecd-revocations-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const backup = [`--backup-url=${pathToFileURL(join(directory, "backup")).href}`, "--backup-interval=1m"];
+    await using cluster = await ManagedCluster.start(1, [...flags, ...backup]);
+    const [first, root] = [cluster.member(0), cluster.connect()];
+    await addUser(root, "eve");
+    const { serial } = await issue(root, "eve");
+    const isBackedUp = async () => (await root.raw.backup.backupStatus({ check: true })).state?.safeIndex ?? 0n;
+    await expect.poll(isBackedUp, { timeout: 20_000 }).toBeGreaterThan(0n);
+    await cp(first.dataDir, join(directory, "copy"), { recursive: true });
+    await (how === "revoked" ? root.raw.trust.certificateRevoke({ serial }) : root.auth.users.delete("eve"));
+    await first.stop("SIGKILL");
+
+    await first.wipe();
+    await cp(join(directory, "copy"), first.dataDir, { recursive: true });
+    expect(await cluster.join(first).gone()).toBe(2);
+    expect(first.log).toMatch(/refusing to start on a copy.*the backup has later writes/);
+    await cluster.join(first, ["--force-new-cluster", "--accept-loss"]).logged();
   });
 
   it("is not revived by CA keys from the middle of a rotation, and a later timeline is reported", async () => {

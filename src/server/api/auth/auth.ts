@@ -15,6 +15,7 @@ import type {
 import { status, WireError } from "../../../../proto/status.js";
 import type { CallContext } from "../../../serving/grpc/handler-types.js";
 import type { AuthView, Caller, Permission, Role } from "../../state/auth/auth-types.js";
+import { flushBackup } from "../backup.js";
 import { CallOptions } from "../call-options.js";
 import type { GuardedDependencies } from "../dependencies.js";
 import { type AuthHandlers, headerAt, headerNow } from "../types.js";
@@ -89,6 +90,7 @@ async function proposeAuthChange(
   const { revision } = await audit.record(describeAuthChange(op), { caller, context }, () =>
     replica.propose<"none">({ $case: "auth", value: { op } }, options),
   );
+  if (op.$case === "userDelete" && !(caller.kind === "user" && caller.name === op.value.name)) await flushBackup(deps);
   return { header: headerAt(replica, revision) };
 }
 
