@@ -1,8 +1,9 @@
 /** The old CAs vouch for every certificate that they ever signed, so `init --ca-keys` needs a snapshot with the latest revocations. */
-import { errorMessage } from "../../base/error-values.js";
-import type { Authorities } from "../../certificates/ca-file.js";
-import { ConfigError } from "../config/settings.js";
-import type { TrustDocument } from "./trust-document.js";
+import { errorMessage } from "../../../base/error-values.js";
+import { ConfigError } from "../../config/settings.js";
+import type { TrustDocument } from "../../managed/trust-document.js";
+
+type Authorities = TrustDocument["authorities"];
 
 /** `given` are the CAs of `--ca-keys`. Rejects with ConfigError. */
 export async function checkRevival(restored: TrustDocument | undefined, given: Authorities): Promise<void> {
@@ -19,7 +20,7 @@ async function findProblem(restored: TrustDocument | undefined, given: Authoriti
     return "a rotation has replaced the CAs of --ca-keys, so their certificates would work again: use a newer ca.json";
   const risk = "with --ca-keys, certificates and users that were revoked or deleted after this file would work again";
   if (from === undefined) return `${risk}: use a file from 'litectl backup restore' of the latest continuous backup`;
-  const { readBackupEnd } = await import("../../backup/backup-end.js");
+  const { readBackupEnd } = await import("../../../backup/backup-end.js");
   const end = await readBackupEnd(from.url, from).catch(errorMessage);
   if (typeof end === "object" && end.index <= from.index) return undefined;
   const why = typeof end === "string" ? `cannot be compared with it (${end})` : "has later entries";
