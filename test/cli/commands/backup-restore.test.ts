@@ -316,7 +316,7 @@ describe("backup restore", () => {
     const restore = (...flags: string[]) => litectl(["backup", "restore", own.url, "--rev=2", ...flags]);
     const users = async (file: string, ...flags: string[]) => {
       expect(await restore(`--output=${own.path(file)}`, ...flags)).toMatchObject({ exitCode: 0 });
-      return (await run("export", "--auth", `--from-snapshot=${own.path(file)}`)).match(/ada|bob/g);
+      return (await run("export", "--auth", `--from-snapshot=${own.path(file)}`)).match(/(?<="user":")\w+/g);
     };
     expect(await users("kept.db")).toEqual(["bob"]);
     const origin = async (dir: string, ...flags: string[]) => {
