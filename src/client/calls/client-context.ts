@@ -10,7 +10,13 @@ import { sleep } from "../../base/async/abort.js";
 import type { Settings } from "../options.js";
 import type { ClientState, ConnectionTracker, StatusPublisher } from "../status-events.js";
 import type { Credentials } from "../transport/auth-tokens.js";
-import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "../transport/endpoint-balancer.js";
+import {
+  type Channel,
+  type Endpoint,
+  type Endpoints,
+  type Preference,
+  wrongCluster,
+} from "../transport/endpoint-balancer.js";
 import { interrupted, type MethodFacts, TransportError } from "../transport/transport.js";
 import type { CallOptions, Target } from "./options.js";
 import { authMethods, isLocalRead } from "./rpc-table.js";
@@ -165,19 +171,19 @@ export class ClientContext {
 
   /**
    * Updates the endpoint's health and the known leader from a response. Throws a `ForeignClusterError` if the response comes from another
-   * cluster.
+   * cluster. Streams have their own connection, which may lead elsewhere, so their responses do not verify the endpoint for writes.
    */
-  accept(endpoint: Endpoint, header: ResponseHeader | undefined, { kind }: MethodFacts): void {
+  accept(endpoint: Endpoint, header: ResponseHeader | undefined, { kind }: MethodFacts, channel: Channel): void {
     endpoint.responseCount++;
     if (endpoint.failure !== undefined) endpoint.failure = undefined;
     if (header === undefined) return;
-    if (header.clusterId !== endpoint.clusterId || !endpoint.verified) {
-      if (header.clusterId !== 0n) this.learnCluster(endpoint, header.clusterId, kind);
-      if (this.endpoints.isForeign(endpoint)) {
-        throw new ForeignClusterError(endpoint, this.endpoints.clusterId, kind !== "read");
-      }
-      endpoint.verified = true;
+    if (header.clusterId !== 0n && (header.clusterId !== endpoint.clusterId || !endpoint.verified)) {
+      endpoint.verified = false;
+      this.learnCluster(endpoint, header.clusterId, kind);
     }
+    if (this.endpoints.isForeign(endpoint))
+      throw new ForeignClusterError(endpoint, this.endpoints.clusterId, kind !== "read");
+    if (channel === "calls") endpoint.verified = true;
     this.leader.observe(endpoint, header);
   }
 

@@ -216,14 +216,14 @@ export class Attempts {
   }
 
   /** Records a response. Throws if the response must not reach the application, and that error should then be passed to `recover`. */
-  succeeded(endpoint: Endpoint, response: unknown): void {
+  succeeded(endpoint: Endpoint, response: unknown, channel: Channel): void {
     const header = getResponseHeader(response);
     // A read that targets a specific endpoint accepts a response from any cluster.
     if (typeof this.target === "object" && "endpoint" in this.target && this.method.kind !== "write") {
       this.#context.acceptUnchecked(endpoint, header);
       return;
     }
-    this.#context.accept(endpoint, header, this.method);
+    this.#context.accept(endpoint, header, this.method, channel);
     this.#context.storeCheck.observeResponse(endpoint, header, this.method, this.revisionBefore);
     if (isLocalRead(this.method)) this.#context.checkReadOrder(endpoint, header);
   }

@@ -112,7 +112,7 @@ export class Calls {
           const { connection, wire } = await attempts.prepare(endpoint, "streams");
           for await (const response of connection.serverStream(method, message, wire)) {
             begun = true;
-            attempts.succeeded(endpoint, response);
+            attempts.succeeded(endpoint, response, "streams");
             yield response;
           }
           observed?.attemptEnded(endpoint.name);
@@ -209,7 +209,7 @@ export class Calls {
       } finally {
         endpoint.end("calls");
       }
-      context.accept(endpoint, getResponseHeader(response), facts);
+      context.accept(endpoint, getResponseHeader(response), facts, "calls");
       context.storeCheck.observeResponse(endpoint, getResponseHeader(response), facts, revisionBefore);
       if (isLocalRead(facts)) context.checkReadOrder(endpoint, getResponseHeader(response));
       if (facts.kind === "read" && !context.storeCheck.isClear) await this.confirmStore(request, attempt.sentAtMs);
@@ -304,7 +304,7 @@ export class Calls {
     try {
       const { connection, wire } = await attempts.prepare(endpoint, "calls");
       const response = await attempts.send(connection, method, message, wire);
-      attempts.succeeded(endpoint, response);
+      attempts.succeeded(endpoint, response, "calls");
       if (facts.kind === "read" && !this.context.storeCheck.isClear) await attempts.refuseSeparateStores();
       observed?.attemptEnded(endpoint.name);
       return response;

@@ -146,7 +146,7 @@ export class Renewals {
         const outcome = await this.serve(duplex, endpoint, {
           signal: scope.signal,
           onResponse: (response) => {
-            attempts.succeeded(endpoint, response);
+            attempts.succeeded(endpoint, response, "streams");
             attempts = this.begin(scope);
           },
         });

@@ -218,7 +218,7 @@ export class WatchStream {
       status: () => this.statusAt(endpoint),
       onTokenRefused: () => attempts.dropToken(),
     });
-    let term: bigint | undefined;
+    let last: ResponseHeader | undefined;
     try {
       await this.verifyHistory();
       this.duplex = duplex;
@@ -229,9 +229,11 @@ export class WatchStream {
       for await (const response of duplex) {
         onResponse();
         // `attempts.succeeded` records the endpoint's health and the current leader. The leader cannot change within a Raft term, so one
-        // call per term is enough.
-        if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
-        term = response.header?.raftTerm ?? term ?? 0n;
+        // call per term is enough. It also refuses another cluster, to which a proxy can switch within one stream.
+        const { header = last } = response;
+        if (header?.raftTerm !== last?.raftTerm || header?.clusterId !== last?.clusterId)
+          attempts.succeeded(endpoint, response, "streams");
+        last = header;
         if (isRefusedForLimit(response))
           this.parts.calls.context.publishUnhealthy(endpoint, new Error(response.cancelReason), 1);
         this.handleResponse(response);
