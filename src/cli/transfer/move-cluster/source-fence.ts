@@ -1,6 +1,7 @@
 /** Finds out what a fence can and cannot do at the source, before a cutover raises it. */
 import { AlarmType } from "../../../../proto/gen/etcd/rpc.js";
 import type { Alarms } from "../../../admin/transfer/fence-calls.js";
+import { compareVersions } from "../../../base/versions.js";
 import { isEtcdError } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { MovingCluster } from "./moving-cluster.js";
@@ -21,12 +22,27 @@ export async function checkSourceFence(
   trustsClients: boolean,
 ): Promise<SourceFence> {
   const [seals, isFragile] = await Promise.all([source.fence.canSeal(), source.fence.isFragile()]);
-  if (isFragile && !trustsClients && (await hasAuthentication(source)))
+  if (isFragile && !trustsClients && (await hasAuthentication(source)) && !(await checksPermissions(source)))
     throw new Failure(
       ExitCode.Error,
-      "while etcd 3.4 or 3.5 has an alarm, any client can manage its users and roles, and so read its data. Upgrade the source to 3.6, or pass --trusted-clients if only trusted clients can reach it until it is stopped.",
+      "while etcd before 3.5.36 has an alarm, any client can manage its users and roles, and so read its data. Upgrade the source and list all its members in --endpoints, or pass --trusted-clients if only trusted clients can reach it until it is stopped.",
     );
   return { seals, isFragile, isFull: others.some(({ alarm }) => alarm === AlarmType.NOSPACE) };
+}
+
+/** Whether every member is known to keep its permission checks under an alarm. Each member applies requests by itself. */
+async function checksPermissions(source: MovingCluster): Promise<boolean> {
+  const { raw, session } = source;
+  const { header, members } = await raw.cluster.memberList({}, source.call());
+  const statuses = await Promise.allSettled(
+    session.endpoints.map((endpoint) => raw.maintenance.status({}, session.at(endpoint, session.deadline()))),
+  );
+  const fixed = statuses
+    .flatMap((status) => (status.status === "fulfilled" ? status.value : []))
+    .filter(
+      (status) => status.header?.clusterId === header?.clusterId && compareVersions(status.version, "3.5.36") >= 0,
+    );
+  return members.every(({ ID }) => fixed.some((status) => status.header?.memberId === ID));
 }
 
 /** Returns why the source needs a guard after the cutover, if it does. */
