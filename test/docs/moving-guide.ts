@@ -65,7 +65,7 @@ const slowly = { timeout: 60_000, interval: 100 };
 
 const mask = (output: string): string =>
   output
-    .replace(/^Stop the old members at .*\n/gm, "")
+    .replace(/^(?:Stop the old members at|Keeping \d+ leases? alive:) .*\n/gm, "")
     // The mirror reports each new reason for its wait, such as a reset by a member that is starting.
     .replace(/^waiting for .*\n(?=.)/gm, "")
     .replace(/\d+ (revision|lease)s?|(?<=revision |about )\d+|(?<=^waiting for ).*/gm, "N");

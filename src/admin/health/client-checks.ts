@@ -2,7 +2,7 @@
 import { goQuote } from "../../base/go/go-formats.js";
 import { type Client, clientsNotCounted, mergeClients, sortClients } from "../members/cluster-clients.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, findPerMember, found, isResponding, metricOf, skipped } from "./check-support.js";
+import { type Check, findPerMember, found, isResponding, metricOf, noFindings, skipped } from "./check-support.js";
 import { type Facts, type Finding, knownValue, type Outcome } from "./types.js";
 
 /** A client dominates a member if it causes this share of the cost, and this much cost in ms per second. */
@@ -117,10 +117,21 @@ function accessLogFails({ members }: Facts): Outcome {
   });
 }
 
+function guardRuns({ isGuarded }: Facts): Outcome {
+  if (isGuarded !== true) return noFindings;
+  return found({
+    level: "warning",
+    what: "The guard of a live move keeps the old cluster's leases alive here",
+    meaning: "Once the old cluster is stopped, the locks and registrations of clients that have died never end.",
+    help: "'litectl make-mirror' lists those leases in its output. Stop the old members for good, and then press Ctrl-C there.",
+  });
+}
+
 export const clientChecks: readonly Check[] = [
   { name: "client-dominates", needs: "more", run: withUnseen(dominates) },
   { name: "watch-leak", needs: "more", run: withUnseen(leaking("watches")) },
   { name: "lease-leak", needs: "more", run: withUnseen(leaking("leases")) },
+  { name: "guard-runs", needs: "api", run: guardRuns },
   { name: "client-limited", needs: "more", run: withUnseen(limited) },
   { name: "access-log-fails", needs: "more", run: accessLogFails },
 ];

@@ -2,6 +2,7 @@
  * Collects the data ("facts") that the `doctor` checks evaluate. Every request has a timeout. A member that does not respond gets no
  * further requests.
  */
+
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status as errors } from "../../../proto/status.js";
@@ -25,6 +26,7 @@ import {
   tryFetch,
 } from "../members/member-reachability.js";
 import { Metrics } from "../members/parse-metrics.js";
+import { guardLockId } from "../transfer/fence.js";
 import { fetchBackup } from "./backup-checks.js";
 import { highestCommitIndex, highQuotaUsage, isResponding, knownRevisions } from "./check-support.js";
 import { fetchCertificates, fetchTrust } from "./gather-certificates.js";
@@ -94,8 +96,9 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
   const hashed = await withHashes(probe, rescraped);
   const queryEndpoint = quorumEndpoint ?? rescraped.find(isResponding)?.endpoint;
   const callOptions = queryEndpoint === undefined ? undefined : cluster.at(queryEndpoint, cluster.deadline());
-  const leases =
-    callOptions === undefined ? unknown("no member is responding") : await tryFetch(countLeases(cluster, callOptions));
+  const listed =
+    callOptions === undefined ? unknown("no member is responding") : await tryFetch(listLeases(cluster, callOptions));
+  const leases = listed.kind === "known" ? known(listed.value.length) : listed;
   const isMany = leases.kind === "known" && leases.value >= leaseCountThreshold;
   const endpoints = [...cluster.endpoints, ...members.flatMap(({ endpoint }) => endpoint ?? [])];
   const lookups = await Promise.all(endpoints.map((endpoint) => lookUpHost(cluster.web(endpoint).url)));
@@ -107,6 +110,7 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     unreachableEndpoints,
     slowLookup: lookups.find(({ slow }) => slow !== undefined)?.slow?.text,
     leases,
+    isGuarded: listed.kind === "known" && listed.value.includes(guardLockId),
     writes,
     hotspots:
       callOptions !== undefined && rescraped.some(isShortOfSpace)
@@ -282,8 +286,8 @@ function hashAt({ cluster, timeoutMs }: Probe, endpoint: string, revision: bigin
   return tryFetch(cluster.client.raw.maintenance.hashKV({ revision }, cluster.at(endpoint, { timeoutMs })));
 }
 
-async function countLeases(cluster: ConnectedCluster, options: CallOptions): Promise<number> {
-  return (await cluster.client.raw.lease.leaseLeases({}, options)).leases.length;
+async function listLeases(cluster: ConnectedCluster, options: CallOptions): Promise<readonly bigint[]> {
+  return (await cluster.client.raw.lease.leaseLeases({}, options)).leases.map(({ ID }) => ID);
 }
 
 async function countKeys(cluster: ConnectedCluster, options: CallOptions): Promise<number> {

@@ -8,6 +8,9 @@ const [fenceTag, movedTag] = [0xfe9ce000n, 0xfe9ce001n];
 /** The alarm that tells a guard to end, because the fence is about to be lifted. */
 export const liftingId = 0xfe9ce002_00000000n;
 
+/** The lease that a guard holds at the new cluster. */
+export const guardLockId = 0x7e9ce000_00000002n;
+
 /** The steps to lift a fence whose cutover cannot finish. */
 export const giveUpAdvice: string =
   "To give up instead, make sure that no client has written to the new cluster, stop that cluster, and run 'litectl alarm disarm' at " +

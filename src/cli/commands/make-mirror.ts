@@ -34,11 +34,12 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     "To move a live cluster, restore a snapshot of it as the destination, and pass --keep-revisions. Revisions, history and\n" +
     "leases then arrive unchanged. --cut-over copies users and passwords, blocks all writes to the source for good, and exits\n" +
     "with code 0 once both clusters are equal; -w json prints {revision}. After a cutover from etcd, the running mirror\n" +
-    "guards the fence and the leases until the old members are stopped.\n\n" +
+    "guards the fence and the leases until you stop the old members and press Ctrl-C.\n\n" +
     "For a copy that ends, put the --until key after the last write. The mirror exits with code 0 once\n" +
     "the destination is complete. It refuses a destination that has other keys below the prefix, and fails if a key is\n" +
     "written after the --until key. With --until, the mirror merges revisions to keep up, so the destination skips intermediate\n" +
-    "states. Only a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +
+    "states. --until implies --leases; with another destination prefix, it refuses keys with a lease.\n" +
+    "Only a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +
     '--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. "endpoints"\n' +
     'is the destination. "written" includes replaced and unchanged keys. With --rev, "deleted" counts the keys deleted at\n' +
     "the source since that revision.";
@@ -94,7 +95,7 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     }),
     "trusted-clients": Flags.boolean({
       summary:
-        "with --cut-over from etcd 3.4 or 3.5: accept that the fence lets any client of the source manage its users",
+        "with --cut-over from etcd before 3.5.36: accept that the fence lets any client of the source manage its users",
     }),
     until: Flags.string({
       summary: "exit when this key is put at the source, after copying all earlier changes; the key is not copied",
@@ -236,7 +237,7 @@ function buildPlan(values: Values, move: PrefixMapping, revision: bigint): Mirro
     since: since > 1n ? since : undefined,
     opsMax: Number(values["max-txn-ops"]),
     until: values.until === "" ? undefined : byteTextToBytes(values.until),
-    withLeases: values.leases,
+    withLeases: values.leases || (values.until !== "" && Buffer.compare(move.prefix, move.destPrefix) === 0),
     withAuth: values.auth,
   };
 }

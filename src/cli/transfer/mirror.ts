@@ -208,6 +208,14 @@ export class Mirror {
   /** Maps changes to the destination's key names. Also grants their leases at the destination. */
   private async atDestination(changes: readonly Change[]): Promise<readonly Change[]> {
     const copied = changes.filter(({ key }) => !this.isMarker(key));
+    const leased = this.leases === undefined && copied.find(({ lease }) => lease !== 0n);
+    // Once the mirror has exited, nothing would delete the copy when the lease ends.
+    if (leased && this.plan.until !== undefined)
+      throw new Failure(
+        ExitCode.Error,
+        `${goQuote(leased.key)} has a lease, which cannot be copied to another prefix, so the copy would never expire: ` +
+          "keep the prefix, or choose a --prefix without such keys",
+      );
     await this.leases?.grant(copied.map(({ lease }) => lease));
     return copied.map(({ key: sourceKey, value, lease }) => {
       const key = destinationKey(this.plan, sourceKey) ?? sourceKey;

@@ -4,7 +4,7 @@ import type { DeepPartial } from "../../../proto/gen/etcd/rpc.js";
 import { ClientLoadResponse, type ClientUsage } from "../../../proto/gen/litecd/clients.js";
 import { clientChecks } from "../../../src/admin/health/client-checks.js";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
-import { known, type MemberFacts, unknown } from "../../../src/admin/health/types.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/types.js";
 import { clientsNotCounted } from "../../../src/admin/members/cluster-clients.js";
 import { cluster, member, metrics } from "./fake-facts.js";
 
@@ -16,7 +16,7 @@ function using(client: DeepPartial<ClientUsage>, more: DeepPartial<ClientLoadRes
 const ada = 'User "ada\\n" at 10.0.0.1';
 const prefixes = [{ prefix: Buffer.from("big/"), user: "ada\n", address: "10.0.0.1", costMs: 200 }];
 
-const cases: [string, Partial<MemberFacts>[], string[]][] = [
+const cases: [string, Partial<MemberFacts>[], string[], Partial<Facts>?][] = [
   [
     "most of a high load",
     [using({ recent: { costMs: 400 } }, { costMs: 500, prefixes })],
@@ -42,6 +42,12 @@ const cases: [string, Partial<MemberFacts>[], string[]][] = [
   ],
   ["a few leases that grow", [using({ leases: 999 })], []],
   [
+    "a guard",
+    [],
+    ["guard-runs: The guard of a live move keeps the old cluster's leases alive here"],
+    { isGuarded: true },
+  ],
+  [
     "refused calls",
     [using({ recent: { refused: 1 }, total: { refused: 7 } })],
     [`client-limited: ${ada} is at a limit: 0 delayed and 7 refused so far`],
@@ -65,8 +71,13 @@ it("has a case for each check", () => {
   expect([...new Set(tested)]).toEqual(clientChecks.map(({ name }) => name));
 });
 
-it.each(cases)("reports %s correctly", (_, changes, expected) => {
-  const { findings } = diagnose(cluster([1, 2, 3].map((number) => member(number, changes[number - 1]))));
+it.each(cases)("reports %s correctly", (_, changes, expected, facts = {}) => {
+  const { findings } = diagnose(
+    cluster(
+      [1, 2, 3].map((number) => member(number, changes[number - 1])),
+      facts,
+    ),
+  );
   expect(findings.map(({ name, what }) => `${name}: ${what}`)).toEqual(expected);
 });
 

@@ -251,6 +251,28 @@ describe.each(serverTargets)("between two $name servers", ({ program: server }) 
     expect(await copy.auth.users.get("ada")).toMatchObject({ roles: ["reader"] });
   });
 
+  it("with --until, never makes a key with a lease permanent", async () => {
+    const { id } = await source.leases.grant(600, { keepAlive: false });
+    await source.put("ttl/held", "x", { lease: id });
+    const argv = [
+      "make-mirror",
+      members[1].endpoint,
+      "--prefix=ttl/",
+      "--until=ttl/end",
+      "--endpoints",
+      members[0].endpoint,
+    ];
+    expect(await litectl([...argv, "--dest-prefix=renamed/"])).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining('"ttl/held" has a lease'),
+    });
+    expect(await copy.get("renamed/held")).toBeUndefined();
+    const ended = litectl(argv);
+    expect(await arrived("ttl/held", "x")).toMatchObject({ lease: id });
+    await source.put("ttl/end", "");
+    expect(await ended).toMatchObject({ exitCode: 0 });
+  });
+
   it("exits with the destination's error", async () => {
     await source.put("whole", "x");
     const mirror = start("--prefix=whole", "--no-dest-prefix");

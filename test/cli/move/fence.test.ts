@@ -79,6 +79,7 @@ describe("the guard of an etcd cluster", () => {
     held.lease.release();
     await using _ = await lock(moving.destination.client, "job");
     await moving.source.cluster.member(1).stop();
+    guard.child.kill("SIGINT");
     expect([(await ended(guard)).exit, guard.stdout]).toEqual([
       0,
       expect.stringContaining("The old cluster is stopped"),
@@ -97,6 +98,22 @@ describe("the guard of an etcd cluster", () => {
     moving.swap();
     await moving.follow("--lift-fence", "--yes");
     expect([(await ended(guard)).exit, guard.stderr]).toEqual([0, ""]);
+  });
+
+  it("outlasts a crash of the old cluster, is reported by doctor, and fails if it is ended too early", async () => {
+    await using moving = await fromEtcd();
+    const [old, lease] = [moving.source.cluster.member(1), await moving.source.client.leases.grant(4)];
+    await moving.source.client.put("held", "1", { lease });
+    const guard = await guarded(moving);
+    await old.end("SIGKILL");
+    await guard.waitForOutput("No old member is running");
+    expect(guard.stdout).toContain(`Keeping 1 lease alive: ${lease.id.toString(16)}`);
+    const doctor = await ended(moving.litectl(["doctor"], moving.destination.address));
+    expect(doctor.stdout).toContain("The guard of a live move");
+    await old.start();
+    expect([guard.exit, await moving.destination.client.count("held")]).toEqual([null, 1]);
+    guard.child.kill("SIGINT");
+    expect([(await ended(guard)).exit, guard.stderr]).toEqual([1, expect.stringContaining("run without a guard")]);
   });
 
   it("keeps renewing while the old cluster only times out", async () => {
@@ -159,6 +176,8 @@ describe("the guard of an etcd cluster", () => {
     const guard = await guarded(moving);
     moving.switchClients(forwarder);
     await moving.source.cluster.member(1).stop();
+    await guard.waitForOutput("No old member is running");
+    guard.child.kill("SIGINT");
     expect([(await ended(guard)).exit, guard.stderr]).toEqual([0, ""]);
     expect(await acceptsWrites(moving.destination)).toBe(true);
   });

@@ -2,7 +2,7 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorText } from "../../../admin/error-text.js";
-import { fenceId, giveUpAdvice, isMoved, movedId } from "../../../admin/transfer/fence.js";
+import { fenceId, giveUpAdvice, guardLockId, isMoved, movedId } from "../../../admin/transfer/fence.js";
 import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
 import { unlessAborted } from "../../../base/async/abort.js";
 import { abortOnInterrupt, reraiseSignal, terminationSignals } from "../../../base/signals.js";
@@ -13,7 +13,7 @@ import { writeError } from "../../terminal/streams.js";
 import type { AuthPlan } from "./cut-over-auth.js";
 import { type AccessPlan, planAccess } from "./cut-over-clients.js";
 import { moveErrorText, restartAdvice } from "./move-errors.js";
-import { guardLockId, type Move, mirrorLockId, NotACopy } from "./moving-cluster.js";
+import { type Move, mirrorLockId, NotACopy } from "./moving-cluster.js";
 import { isLocked } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
 import { checkSourceFence, guardReason, type SourceFence } from "./source-fence.js";

@@ -1,23 +1,23 @@
 /**
  * The mirror after a cutover from etcd. The fenced cluster still renews leases, so a client that has stayed behind keeps its locks. The
- * guard keeps the copies of such leases alive, so that nobody else gets those locks, and it maintains the fence.
+ * guard keeps the copies of such leases alive, so that nobody else gets those locks, and it maintains the fence. A member that refuses
+ * connections may be about to restart, so only the operator can confirm that the old cluster has stopped.
  */
-import { isMoved, liftingId } from "../../../admin/transfer/fence.js";
+import { guardLockId, isMoved, liftingId } from "../../../admin/transfer/fence.js";
 import { Fence, guardMs, OtherCluster } from "../../../admin/transfer/fence-calls.js";
 import { sleep } from "../../../base/async/abort.js";
+import { aborted, abortOnInterrupt } from "../../../base/signals.js";
 import { formatCount, hexId } from "../../../base/text/format-numbers.js";
 import { type CallOptions, isEtcdError } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 import { forEach } from "../mirror-leases.js";
-import { firstKey, guardLockId, type Move, NotACopy } from "./moving-cluster.js";
+import { firstKey, type Move, NotACopy } from "./moving-cluster.js";
 import { OldMembers, probeMs } from "./old-members.js";
 import { ReplayLock } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
 
 const roundMs = 500;
-/** A member that is restarted refuses connections only briefly. */
-const goneMsMin = 3_000;
 const reportMs = 5_000;
 
 interface OldLease {
@@ -72,14 +72,11 @@ export class Guard {
     await this.lock.take();
     source.session.muteNotices();
     try {
+      const interrupt = abortOnInterrupt();
       await writeOut(`The source has moved at revision ${revision}. Guarding it until its members are stopped.\n`);
-      let goneSinceMs = performance.now();
       const ending = await Promise.race([
-        this.repeat(async () => {
-          await old.survey();
-          if (!old.areGone) goneSinceMs = performance.now();
-          return performance.now() - goneSinceMs < goneMsMin ? undefined : "The old cluster is stopped";
-        }),
+        aborted(interrupt).then(() => this.confirmStop(old)),
+        this.repeat(() => old.survey().then(() => undefined)),
         this.repeat(() => this.checkFence(old, clusterId, revision, isFragile)),
         this.repeat(() => this.followLeases(old, clusterId)),
         this.checkCopied(revision).then(() => this.report(old)),
@@ -92,6 +89,16 @@ export class Guard {
       this.ended.abort();
       await this.lock.release();
     }
+  }
+
+  private async confirmStop(old: OldMembers): Promise<string> {
+    await old.survey();
+    const running = old.with("running").join(" ");
+    if (running !== "")
+      this.problems.add(
+        `the old members at ${running} run without a guard: stop them, or start the mirror again at once`,
+      );
+    return "The old cluster is stopped";
   }
 
   /** Repeats `round` until it returns the reason to end. A failed call proves nothing, so the guard goes on. */
@@ -150,6 +157,8 @@ export class Guard {
   }
 
   private async followLeases(old: OldMembers, clusterId: bigint): Promise<undefined> {
+    // `doctor` finds a forgotten guard by its lock.
+    if (!this.lock.isHeld) await this.lock.tryTake();
     const call = this.pinned(old);
     if (call === undefined) return;
     await forEach([...this.leases.keys()], async (ID) => {
@@ -164,7 +173,6 @@ export class Guard {
           `a client renews lease ${hexId(ID)} at the old cluster, but its copy has ended, so its locks may have two holders: stop that client or the old cluster`,
         );
     });
-    if (!this.lock.isHeld) await this.lock.tryTake();
   }
 
   /** A guard that starts late must notice the writes that the source has accepted meanwhile. */
@@ -193,12 +201,15 @@ export class Guard {
       await sleep(reportMs, signal);
       if (signal.aborted) return "";
       const renewed = [...this.leases].flatMap(([id, { isRenewed }]) => (isRenewed ? [hexId(id)] : []));
+      const kept = [...this.leases].flatMap(([id, { isAlive }]) => (isAlive ? [hexId(id)] : []));
       const [running, unknown] = [old.with("running"), old.with("unknown")];
       const lines = [
+        kept.length > 0 && `Keeping ${formatCount(kept.length, "lease")} alive: ${kept.slice(0, 10).join(" ")}`,
         renewed.length > 0 &&
           `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${renewed.slice(0, 10).join(" ")}`,
         running.length > 0 && `Stop the old members at ${running.join(" ")}`,
         unknown.length > 0 && `No response from ${unknown.join(" ")}. Once all old members are stopped, press Ctrl-C.`,
+        old.areGone && "No old member is running. Once none can start again, press Ctrl-C.",
         performance.now() - this.seenMs > guardMs &&
           !old.areGone &&
           "Cannot check the fence. The copied leases are still being renewed.",

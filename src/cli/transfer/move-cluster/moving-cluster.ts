@@ -1,6 +1,7 @@
 /** The calls that a move makes to either cluster. They go to the leader, so that pipelined writes arrive in order. */
 import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
+import { guardLockId } from "../../../admin/transfer/fence.js";
 import { Fence, moveMetadata } from "../../../admin/transfer/fence-calls.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
@@ -15,9 +16,8 @@ export interface Move {
 /** The lowest key. As a range end, it means that the range has no end. */
 export const firstKey: Uint8Array = Uint8Array.of(0);
 
-/** The IDs of the leases that serve as locks. */
+/** The lease that serves as the lock of a mirror. */
 export const mirrorLockId = 0x7e9ce000_00000001n;
-export const guardLockId = 0x7e9ce000_00000002n;
 
 export function isLockLease(id: bigint): boolean {
   return id === mirrorLockId || id === guardLockId;
