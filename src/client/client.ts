@@ -199,8 +199,8 @@ class Client extends KvView<string> implements EtcdClient {
 
   /** Pending calls reject with code "ClientClosed" and watch loops end. Leases are left to expire, not revoked. */
   async close(): Promise<void> {
-    await this.clientLeases.close();
-    await this.calls.context.close();
+    // Both begin at once, or a part that reacts to its lost lease would be granted another.
+    await Promise.all([this.clientLeases.close(), this.calls.context.close()]);
     await this.membership.close();
   }
 

@@ -67,7 +67,7 @@ onTargets("registration", (target) => {
     const orphan = await keepRegistered(client, "kept/e", "1", { ttl: 2 });
     await client.close();
     await expect.poll(() => orphan.signal.aborted).toBe(true);
-    expect(orphan.signal.reason).toMatchObject({ code: "ClientClosed" });
+    expect(orphan.signal.reason).toMatchObject({ code: "ClientClosed", outcome: "not-applied" });
   });
 
   it("rejects without leaking a lease if the first registration fails", async () => {
