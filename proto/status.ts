@@ -1,4 +1,7 @@
-/** The errors of etcd 3.7's API, each with its gRPC code and exact text. Clients compare the text, so it is part of the API. */
+/**
+ * The errors of etcd 3.7's API, each with its gRPC code and exact text, and the IDs that a live move reserves. Clients compare both, so they
+ * are part of the API.
+ */
 
 /** gRPC status codes by name. */
 export const Code = {
@@ -198,3 +201,47 @@ export function movedStatus(destination: string): WireStatus {
 
 /** The gRPC metadata of the calls that may read a cluster that has moved, or lift its fence. */
 export const moveMetadataKey = "litecd-move";
+
+/**
+ * The fence of a cutover is a CORRUPT alarm, the only means by which a client can make etcd refuse all writes and lease expiries. The
+ * alarm's member ID shows that it is a fence, and which run raised it.
+ */
+const [fenceTag, movedTag] = [0xfe9ce000n, 0xfe9ce001n];
+
+/** The alarm that tells a guard to end, because the fence is about to be lifted. */
+export const liftingId = 0xfe9ce002_00000000n;
+
+/** A move keeps its locks and records as leases with reserved IDs, because a lease needs no revision, and any user can look it up. */
+const [leaseTag, successorTag] = [0x7e9ce000n, 0x7e9ce001n];
+/** The leases that a mirror and a guard hold at the new cluster. */
+export const mirrorLockId: bigint = (leaseTag << 32n) | 1n;
+export const guardLockId: bigint = (leaseTag << 32n) | 2n;
+/** Exists at an etcd from just before its fence. Clients poll this lease, because etcd lists alarms through its log. */
+export const fenceNoticeId: bigint = (leaseTag << 32n) | 3n;
+
+/** The lease that exists at the cluster `to` once the cutover from the cluster `from` is complete. A copy of it proves nothing elsewhere. */
+export function successorLeaseId(from: bigint, to: bigint): bigint {
+  return (successorTag << 32n) | ((3n * from + to) % 0xffff_fffbn);
+}
+
+export function isMoveLease(id: bigint): boolean {
+  return id >> 32n === leaseTag || id >> 32n === successorTag;
+}
+
+/** A second alarm, raised once the clusters have been found equal. It identifies the new cluster, and no cutover ever lifts it. */
+export function movedId(clusterId: bigint): bigint {
+  return (movedTag << 32n) | BigInt.asUintN(32, clusterId);
+}
+
+export function isMoved(memberId: bigint): boolean {
+  return memberId >> 32n === movedTag;
+}
+
+/** `run` is a random number from 1 to 2^32 - 1. */
+export function fenceId(run: number): bigint {
+  return (fenceTag << 32n) | BigInt(run);
+}
+
+export function isFence(memberId: bigint): boolean {
+  return memberId >> 32n === fenceTag || isMoved(memberId) || memberId === liftingId;
+}

@@ -99,6 +99,7 @@ export const knownClientOptions = {
     "timeoutMs",
     "connectTimeoutMs",
     "syncIntervalMs",
+    "followMoves",
     "resolveSrv",
     "keepAlive",
     "retry",

@@ -80,6 +80,11 @@ export interface ClientOptions {
   readonly connectTimeoutMs?: number | undefined;
   /** The interval at which to call `sync()`, which refreshes the endpoints from the member list. Disabled by default. */
   readonly syncIntervalMs?: number | undefined;
+  /**
+   * Whether the client follows a live move: it waits while a cutover fences its cluster, and then accepts the cluster's successor at its
+   * endpoints. Defaults to true. With false, calls fail with the fence's errors, and with "WrongCluster" after the switch.
+   */
+  readonly followMoves?: boolean | undefined;
   /** Resolves the SRV records of `etcd+srv://` endpoints. Defaults to Node's DNS resolver. */
   readonly resolveSrv?: SrvResolver | undefined;
   /** Keepalive pings, which detect dead connections. Defaults to a ping every 10 s with a 5 s timeout. `false` disables them. */
@@ -121,6 +126,7 @@ export interface Settings extends Omit<ConnectionSettings, "onConnection"> {
   readonly auth: PasswordAuth | TokenAuth | undefined;
   readonly routing: Routing;
   readonly syncIntervalMs: number | undefined;
+  readonly followMoves: boolean;
   readonly resolveSrv: SrvResolver | undefined;
   readonly requireLeader: boolean;
   readonly timeoutMs: number;
@@ -154,6 +160,7 @@ export function resolveSettings(options: ClientOptions): Settings {
     auth: options.auth,
     routing: options.routing ?? "leader-writes",
     syncIntervalMs: options.syncIntervalMs,
+    followMoves: options.followMoves ?? true,
     resolveSrv: options.resolveSrv,
     requireLeader: options.requireLeader ?? true,
     timeoutMs: options.timeoutMs ?? timeoutMsDefault,

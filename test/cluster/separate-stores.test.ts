@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { litectl, type Member } from "../support/member.js";
@@ -49,6 +50,37 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     expect((await run(endpoints, "endpoint", "status")).failed).toBe(false);
     client.setEndpoints(endpoints.slice(1));
     await client.put("key", "value");
+  });
+
+  it("are not mixed up if one advertises the address of the other, as behind a tunnel", async () => {
+    cluster = await Cluster.create({ program, size: 2, flags: [...flags, ...quickTicks] });
+    const [wanted, other] = [cluster.member(1), cluster.member(2)];
+    const alone = [
+      ...asPackaged,
+      "--initial-cluster=default=http://localhost:2380",
+      `--advertise-client-urls=${alias(other)}`,
+    ];
+    await Promise.all([wanted.start(alone), other.start(alone)]);
+    for (const [name, { endpoint }] of Object.entries({ wanted, other })) await run([endpoint], "put", "name", name);
+    const at = (...args: string[]) => run([wanted.endpoint], ...args);
+    await using client = createClient({ endpoints: wanted.endpoint });
+    await expect(client.sync()).rejects.toThrow("it leads to another store");
+    expect(await client.get("name")).toMatchObject({ value: "wanted" });
+    expect(await at("get", "name", "--member=default")).toEqual({ failed: false, output: "name\nwanted\n" });
+    const named = expect.stringContaining("another store with the same IDs");
+    expect(await at("defrag", "--cluster")).toEqual({ failed: true, output: named });
+    expect((await at("doctor")).output).toEqual(named);
+  });
+
+  it("are told from members of one store that a tunnel hides, also under an alarm", async () => {
+    cluster = await Cluster.start({ program, size: 2, flags: [...flags, ...quickTicks] });
+    await using tunnel = await startTcpProxy(alias(cluster.member(1)));
+    await using client = createClient({ endpoints: tunnel.endpoint });
+    await client.raw.maintenance.alarm({ action: 1, memberID: 7n, alarm: 1 });
+    await client.sync();
+    expect(client.endpoints.toSorted()).toEqual(cluster.members.map(alias).toSorted());
+    const status = await run([tunnel.endpoint], "endpoint", "status", "--member=m2");
+    expect(status).toEqual({ failed: false, output: expect.stringContaining(cluster.member(2).endpoint) });
   });
 
   it("are reported by a gRPC proxy", async () => {

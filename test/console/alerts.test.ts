@@ -1,8 +1,8 @@
 /** Tests which findings of the `doctor` checks the console shows, and how urgently. */
 import { expect, it } from "vitest";
+import { fenceId } from "../../proto/status.js";
 import { diagnose } from "../../src/admin/health/diagnosis.js";
 import { type MemberFacts, unknown } from "../../src/admin/health/types.js";
-import { fenceId } from "../../src/admin/transfer/fence.js";
 import { buildAlerts, buildProxyAlerts } from "../../src/console/host/handlers/alerts.js";
 import { cluster, member, metrics, status } from "../admin/health/fake-facts.js";
 

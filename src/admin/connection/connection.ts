@@ -82,9 +82,9 @@ export async function openConnection(
   return { endpoints, options: auth === undefined ? options : { ...options, auth }, address };
 }
 
-/** Creates a client for all endpoints of a connection. The caller must close the client. */
+/** Creates a client for all endpoints of a connection. It stays with its cluster through a move. The caller must close the client. */
 export function createClientFor({ endpoints, options, address }: Connection): EtcdClient {
-  return createClient({ ...options, endpoints: endpoints.map(address) });
+  return createClient({ ...options, followMoves: false, endpoints: endpoints.map(address) });
 }
 
 /** Returns the HTTP URL and TLS options of an endpoint. */

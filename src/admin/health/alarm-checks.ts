@@ -1,6 +1,8 @@
 /** The `doctor` check of active alarms. */
+
+import { isFence } from "../../../proto/status.js";
 import { memberName } from "../members/member-name.js";
-import { explainFence, isFence } from "../transfer/fence.js";
+import { explainFence } from "../transfer/fence.js";
 import {
   type Check,
   deleteKeysAdvice,

@@ -5,7 +5,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { status as errors } from "../../../proto/status.js";
+import { status as errors, guardLockId } from "../../../proto/status.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { findHotspots, type Hotspots } from "../keys/hotspots.js";
@@ -26,7 +26,6 @@ import {
   tryFetch,
 } from "../members/member-reachability.js";
 import { Metrics } from "../members/parse-metrics.js";
-import { guardLockId } from "../transfer/fence.js";
 import { fetchBackup } from "./backup-checks.js";
 import { highestCommitIndex, highQuotaUsage, isResponding, knownRevisions } from "./check-support.js";
 import { fetchCertificates, fetchTrust } from "./gather-certificates.js";

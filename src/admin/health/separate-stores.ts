@@ -2,15 +2,11 @@
 import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/revisions/separate-stores.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { storeCallMsMax, storeCalls } from "../members/advertised-urls.js";
 import { withLookupTime } from "../members/host-lookup.js";
 import { responseOrUndefined } from "../members/member-reachability.js";
 import type { SeparateStores } from "./types.js";
 
-/**
- * Timeout per call. It is short so that this check does not wait long for an endpoint that is down or has no quorum. Other checks report
- * both problems.
- */
-const callMsMax = 1_000;
 /** Timeout of the first call if it includes a login. */
 const loginMsMax = 3_000;
 
@@ -59,23 +55,18 @@ async function reach(
   endpoint: string,
   ownClient: EtcdClient | undefined,
 ): Promise<ReachedEndpoint | undefined> {
-  const { raw } = ownClient ?? cluster.client;
+  const client = ownClient ?? cluster.client;
   const callOptions = (msMax: number) =>
     cluster.at(endpoint, { timeoutMs: Math.min(cluster.deadline().timeoutMs, msMax) });
   const { url } = cluster.web(endpoint);
   const firstMs = await withLookupTime(
-    ownClient === undefined ? callMsMax : loginMsMax,
+    ownClient === undefined ? storeCallMsMax : loginMsMax,
     [url],
     cluster.deadline().timeoutMs,
   );
-  const first = await responseOrUndefined(raw.maintenance.status({}, callOptions(firstMs)));
+  const first = await responseOrUndefined(client.raw.maintenance.status({}, callOptions(firstMs)));
   if (first?.header === undefined) return undefined;
-  const calls: StoreCalls = {
-    status: () => responseOrUndefined(raw.maintenance.status({}, callOptions(callMsMax))),
-    memberList: (linearizable) => responseOrUndefined(raw.cluster.memberList({ linearizable }, callOptions(callMsMax))),
-    // No lease has ID 0, so this request adds an entry to the Raft log but changes no data.
-    advanceLog: () => responseOrUndefined(raw.lease.leaseRevoke({ ID: 0n }, callOptions(callMsMax))),
-  };
+  const calls = storeCalls(client, callOptions(storeCallMsMax));
   return { endpoint, clusterId: first.header.clusterId, memberId: first.header.memberId, calls };
 }
 

@@ -1,17 +1,19 @@
 /** Finds the endpoint of a member by its name or ID. */
 import { hexId } from "../../base/text/format-numbers.js";
-import { createClient } from "../../client/index.js";
-import type { Connection } from "../connection/connection.js";
+import type { CallOptions } from "../../client/index.js";
+import { type Connection, createClientFor, httpTarget } from "../connection/connection.js";
 import { OperationError } from "../operation-error.js";
+import { matchAdvertised, otherStoreText } from "./advertised-urls.js";
 
 /**
  * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws OperationError if
  * there is no such member or it does not respond.
  */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {
-  const { endpoints, options, address } = connection;
-  await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-  const { members } = await client.raw.cluster.memberList({ linearizable: false }, { timeoutMs });
+  const { endpoints, address } = connection;
+  await using client = createClientFor(connection);
+  const list = await client.raw.cluster.memberList({ linearizable: false }, { timeoutMs });
+  const { members } = list;
   const named = members.filter(({ name, ID }) => name === member || hexId(ID) === member.toLowerCase());
   const [found, second] = named;
   if (found === undefined || second !== undefined) {
@@ -22,18 +24,25 @@ export async function connectionTo(member: string, connection: Connection, timeo
         : "several members have this name; specify the ID";
     throw new OperationError("connection", `member ${JSON.stringify(member)}: ${problem}`);
   }
-  // Try the configured endpoints too, since the advertised URLs may be unreachable from this machine.
-  const candidates = [...new Set([...endpoints, ...found.clientURLs])];
-  const attempts = candidates.map(async (endpoint) => {
-    const call = { timeoutMs, target: { endpoint: address(endpoint) } };
-    const { header } = await client.raw.maintenance.status({}, call);
+  const at = (endpoint: string, call: CallOptions): CallOptions => ({
+    ...call,
+    target: { endpoint: address(endpoint) },
+  });
+  const cluster = { client, endpoints, at, web: (endpoint: string) => httpTarget(connection, endpoint) };
+  let problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
+  // The advertised URLs may be unreachable from this machine, or lead to another store.
+  const attempts = [...new Set([...endpoints, ...found.clientURLs])].map(async (endpoint) => {
+    const { header } = await client.raw.maintenance.status({}, at(endpoint, { timeoutMs }));
     if (header?.memberId !== found.ID) throw new Error("a different member responds at this address");
-    return endpoint;
+    const match = await matchAdvertised(cluster, list, endpoint);
+    if (match === "same") return endpoint;
+    const why = match === "other" ? otherStoreText : "cannot confirm that this address leads to the same cluster";
+    problem = `${member} advertises ${endpoint}, but ${why}: pass the member's own address in --endpoints`;
+    throw new Error(problem);
   });
   try {
     return { ...connection, endpoints: [await Promise.any(attempts)] };
   } catch (error) {
-    const problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
     throw new OperationError("connection", problem, { cause: error });
   }
 }

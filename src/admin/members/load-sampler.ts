@@ -22,6 +22,8 @@ export interface MemberLoad {
   /** The client URLs that the member advertises in the member list. */
   readonly clientUrls: readonly string[];
   readonly peerUrls: readonly string[];
+  /** An endpoint at which the member has responded, and which is known to lead to this cluster. */
+  readonly endpoint?: string | undefined;
   /**
    * The member's role. "silent" means that the member does not respond. "unknown" means that it responds but refuses this user's status
    * request.
@@ -170,7 +172,7 @@ function toFacts({ members: samples, clusters, unreachableEndpoints }: Sample, b
 }
 
 function toMemberLoad(now: MemberSample, before: MemberSample | undefined): MemberLoad {
-  const { member, status } = now.surveyed;
+  const { member, status, endpoint, isUnproven } = now.surveyed;
   const known = knownValue(status);
   const quota = known?.dbSizeQuota || now.metrics?.sum("etcd_server_quota_backend_bytes");
   return {
@@ -179,6 +181,7 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     isLearner: member.isLearner,
     clientUrls: member.clientURLs,
     peerUrls: member.peerURLs,
+    endpoint: isUnproven === true ? undefined : endpoint,
     role: getRole(now.surveyed, known),
     problem: status.kind === "unknown" ? status.why : undefined,
     version: known?.version,

@@ -16,14 +16,17 @@ import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknow
 import type { Grants } from "../keys/readable-keys.js";
 import { OperationError } from "../operation-error.js";
 import { moveMetadata } from "../transfer/fence-calls.js";
+import { matchAdvertised, otherStoreText } from "./advertised-urls.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
 
 export interface SurveyedMember extends Pick<MemberFacts, "urls" | "status"> {
   readonly member: Member;
-  /** An endpoint at which the member responds: an advertised URL, or else a configured endpoint. */
+  /** An endpoint at which the member responds: an advertised URL that is proven, or a configured endpoint, or else an unproven URL. */
   readonly endpoint: string | undefined;
+  /** Set if the endpoint may lead to another store with the same IDs. It then serves only for diagnosis. */
+  readonly isUnproven?: boolean;
 }
 
 export interface Survey {
@@ -169,7 +172,8 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
     );
     return { endpoint, list };
   });
-  const { endpoint: first, members } = await firstList(lists);
+  const { endpoint: first, list: response } = await firstList(lists);
+  const { members } = response;
   // A gRPC proxy returns a list of proxies, which have no member IDs. Treating them as members would wrongly report a lost quorum.
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
     const help =
@@ -177,7 +181,9 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
     throw new ProxyEndpointError("failed", `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
   }
   const allLists = Promise.all(lists);
-  const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(probe, member, allLists)));
+  const surveyed = await Promise.all(
+    members.toSorted(byName).map((member) => surveyMember(probe, response, member, allLists)),
+  );
   const clusters = (await allLists).flatMap(({ endpoint, list }) => {
     return list.kind === "known" ? [{ endpoint, clusterId: list.value.header?.clusterId ?? 0n }] : [];
   });
@@ -201,11 +207,11 @@ const noQuorumAdvice =
 /** Returns the member list of the first endpoint to respond, without waiting for the others. */
 async function firstList(
   lists: readonly Promise<EndpointMemberList>[],
-): Promise<Pick<MemberListResponse, "members"> & Pick<EndpointMemberList, "endpoint">> {
+): Promise<{ readonly endpoint: string; readonly list: MemberListResponse }> {
   const successfulLists = lists.map(async (one) => {
     const { endpoint, list } = await one;
     if (list.kind === "unknown") throw new Error(list.why);
-    return { endpoint, members: list.value.members };
+    return { endpoint, list: list.value };
   });
   try {
     return await Promise.any(successfulLists);
@@ -226,22 +232,28 @@ function byName(left: Member, right: Member): number {
 
 async function surveyMember(
   probe: Probe,
+  response: MemberListResponse,
   member: Member,
   lists: Promise<readonly EndpointMemberList[]>,
 ): Promise<SurveyedMember> {
-  const results = await Promise.all(member.clientURLs.map((url) => statusAt(probe, url, member.ID)));
-  const urlStatuses = member.clientURLs.map((url, at) => ({ url, status: results[at] ?? unlisted }));
+  const urlStatuses = await Promise.all(
+    member.clientURLs.map(async (url) => {
+      const status = await statusAt(probe, url, member.ID);
+      const match = isReachable(status) ? await matchAdvertised(probe.cluster, response, url) : "unknown";
+      return { url, status: match === "other" ? unknown(otherStoreText) : status, isUnproven: match !== "same" };
+    }),
+  );
   const urls = urlStatuses.map(({ url, status }) => ({
     url,
     problem: isReachable(status) ? undefined : failureReason(status),
   }));
   const best =
     urlStatuses.find(({ status }) => status.kind === "known") ?? urlStatuses.find(({ status }) => isReachable(status));
-  if (best !== undefined) return { member, urls, endpoint: best.url, status: best.status };
+  if (best?.isUnproven === false) return { member, urls, endpoint: best.url, status: best.status };
   const named = (await lists).find(({ list }) => list.kind === "known" && list.value.header?.memberId === member.ID);
   const other = named === undefined ? undefined : await statusAt(probe, named.endpoint, member.ID);
   if (other !== undefined && isReachable(other)) return { member, urls, endpoint: named?.endpoint, status: other };
-  return { member, urls, endpoint: undefined, status: results[0] ?? unlisted };
+  return { member, urls, endpoint: best?.url, status: (best ?? urlStatuses[0])?.status ?? unlisted, isUnproven: true };
 }
 
 const unlisted = unknown("the member advertises no client URL");

@@ -1,11 +1,10 @@
 /** Raises, checks and lifts the fence of a cutover. docs/reference/moving.md describes the fence. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type AlarmMember, AlarmRequest_AlarmAction, AlarmType } from "../../../proto/gen/etcd/rpc.js";
-import { movedStatus, moveMetadataKey } from "../../../proto/status.js";
+import { isFence, isMoved, liftingId, movedStatus, moveMetadataKey } from "../../../proto/status.js";
 import { compareVersions } from "../../base/versions.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
 import { ignoreError } from "../ignore-error.js";
-import { isFence, isMoved, liftingId } from "./fence.js";
 
 /** The metadata with which a call may read a litecd cluster that has moved, or lift its fence. */
 export const moveMetadata: Readonly<Record<string, string>> = { [moveMetadataKey]: "true" };

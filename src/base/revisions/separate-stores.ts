@@ -3,6 +3,7 @@
  * the peer URLs and the cluster token, so separately bootstrapped members can have the same ids. Only behaviour that is impossible for a
  * single store, such as a decreasing revision, counts as proof.
  */
+import { sleep } from "../async/abort.js";
 
 /** The state of one member, as an endpoint reported it. */
 interface StoreSample {
@@ -25,6 +26,7 @@ interface Header {
 interface Status {
   readonly header?: Header | undefined;
   readonly version: string;
+  readonly leader?: bigint;
   readonly raftIndex: bigint;
 }
 
@@ -63,6 +65,53 @@ export async function proveSeparate(
   // separate stores differ.
   await advanceLog();
   return sampleRounds(pair, linearizable);
+}
+
+/** Whether an address leads to the store that the user chose. It is "unknown" if either lacks a quorum, or refuses the calls. */
+export type StoreMatch = "same" | "other" | "unknown";
+
+/** How often a member may be asked whether it has caught up with a log entry, and the pause between two requests. */
+const catchUp = { triesMax: 10, pauseMs: 30 } as const;
+
+/**
+ * Compares an address from a member list with the chosen endpoint, which needs `advanceLog`. Behind a tunnel, the address may lead to another
+ * store with the same IDs. A store is the same if its log follows the entries that are appended through the chosen endpoint.
+ */
+export async function matchStore(chosen: StoreCalls, advertised: StoreCalls): Promise<StoreMatch> {
+  const [ours, theirs] = await Promise.all([chosen.status(), advertised.status()]);
+  if (ours?.header === undefined || theirs?.header === undefined) return "unknown";
+  if (ours.header.clusterId !== theirs.header.clusterId) return "other";
+  if (ours.leader === 0n || theirs.leader === 0n) return "unknown";
+  let index: bigint | undefined = theirs.raftIndex;
+  for (let round = 0; round < rounds && index !== undefined; round++)
+    index = await followEntry(chosen, advertised, index);
+  if (index !== undefined) return "same";
+  const pair = [{ ...chosen, advanceLog: undefined }, advertised] as const;
+  return (await proveSeparate(pair, ours.header.memberId !== theirs.header.memberId)) === undefined
+    ? "unknown"
+    : "other";
+}
+
+/** Returns the other endpoint's Raft index, once that lies between two readings of the chosen endpoint, both beyond `before`. */
+async function followEntry(chosen: StoreCalls, other: StoreCalls, before: bigint): Promise<bigint | undefined> {
+  await chosen.advanceLog?.();
+  for (let [tries, low] = [0, before]; tries < catchUp.triesMax; tries++) {
+    if (tries > 0) await sleep(catchUp.pauseMs, undefined);
+    if (low <= before) low = (await chosen.status())?.raftIndex ?? -1n;
+    if (low < 0n) return undefined;
+    if (low <= before) continue;
+    const between = await other.status();
+    // The chosen member may lag behind the other, unless it has just served a linearizable call.
+    const high = between && (await takeSample(chosen, true));
+    if (between === undefined || high === undefined) return undefined;
+    if (low <= between.raftIndex && between.raftIndex <= high.raftIndex) return between.raftIndex;
+  }
+  return undefined;
+}
+
+/** Whether the member that sent the list advertises the address at which it was reached. Its addresses then mean the same here. */
+export function isReachedAsAdvertised({ header, members }: MemberList, isChosen: (url: string) => boolean): boolean {
+  return members.some(({ ID, clientURLs }) => ID === header?.memberId && clientURLs.some(isChosen));
 }
 
 /** The error message for two endpoints that are proven to be separate stores. */
@@ -116,8 +165,9 @@ function contradiction(before: StoreSample, between: StoreSample, after: StoreSa
   if (between.revision < before.revision || after.revision < between.revision) {
     return `one endpoint is at revision ${after.revision} and the other is at revision ${between.revision}`;
   }
-  if (isOneMember && (between.raftIndex < before.raftIndex || after.raftIndex < between.raftIndex)) {
-    return `both report the same member id, but different Raft indexes (${after.raftIndex} and ${between.raftIndex})`;
+  if (between.raftIndex < before.raftIndex || after.raftIndex < between.raftIndex) {
+    const both = isOneMember ? "both report the same member id" : "both report a quorum";
+    return `${both}, but different Raft indexes (${after.raftIndex} and ${between.raftIndex})`;
   }
   return undefined;
 }

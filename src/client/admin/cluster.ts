@@ -2,13 +2,13 @@
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { isError, toError } from "../../base/error-values.js";
+import { isReachedAsAdvertised } from "../../base/revisions/separate-stores.js";
 import type { CallOptions } from "../calls/options.js";
 import { clusterMethods, memberListAs, statusAs } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import type { ReadOptions } from "../kv/read-write-types.js";
-import type { Endpoint } from "../transport/endpoint-balancer.js";
 import type { Cluster, MemberInfo } from "./admin-types.js";
 
 export class ClusterCalls implements Cluster {
@@ -135,20 +135,23 @@ export class MemberSync {
 
   /**
    * Replaces the endpoints with the client URLs of all started voting members. Rejects without changing anything if every URL is
-   * unreachable or belongs to another cluster.
+   * unreachable or belongs to another cluster. Behind a tunnel or a load balancer, uses only URLs that are proven to lead to the same store.
    */
   async sync(options: CallOptions = {}): Promise<void> {
     const { endpoints, settings } = this.calls.context;
-    const { members } = await this.calls.unary(memberListAs.sync, { linearizable: true }, options);
+    const list = await this.calls.unary(memberListAs.sync, { linearizable: true }, options);
     // A member that has not started has no name and no URLs yet.
-    const startedVoters = members.filter(({ isLearner, name }) => !isLearner && name !== "");
+    const startedVoters = list.members.filter(({ isLearner, name }) => !isLearner && name !== "");
     const isUsable = (url: string): boolean => settings.tls === undefined || !url.startsWith("http:");
     const urls = [...new Set(startedVoters.flatMap(({ clientURLs }) => clientURLs.filter(isUsable)))];
     const current = endpoints.names();
     if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
-    const failures = await this.unreachable(urls);
-    if (failures.length === urls.length) throw unreachableError(urls, failures);
-    if (!this.calls.context.closing.aborted) endpoints.replace(urls);
+    const isChosen = (url: string): boolean => current.some((name) => withoutScheme(name) === withoutScheme(url));
+    const needsProof = (url: string): boolean => !isChosen(url) && !isReachedAsAdvertised(list, isChosen);
+    const failures = await Promise.all(urls.map((url) => this.findProblem(url, needsProof(url))));
+    if (failures.every((failure) => failure !== undefined)) throw unreachableError(urls, failures);
+    const usable = urls.filter((url, at) => failures[at] === undefined || !needsProof(url));
+    if (!this.calls.context.closing.aborted) endpoints.replace(usable);
   }
 
   async close(): Promise<void> {
@@ -156,22 +159,25 @@ export class MemberSync {
     await this.running;
   }
 
-  /** Probes the URLs and returns the errors of those that are unusable. */
-  private async unreachable(urls: readonly string[]): Promise<Error[]> {
-    const { endpoints } = this.calls.context;
-    const known = new Map(endpoints.all().map((endpoint) => [endpoint.name, endpoint]));
-    const tried = await Promise.all(urls.map((url) => this.tried(known.get(url) ?? endpoints.probe(url))));
-    for (const { endpoint } of tried) if (!known.has(endpoint.name)) endpoint.close();
-    return tried.flatMap(({ failure }) => (failure === undefined ? [] : [failure]));
-  }
-
-  private async tried(endpoint: Endpoint): Promise<{ endpoint: Endpoint; failure: Error | undefined }> {
-    const { endpoints, statusProbe } = this.calls.context;
-    const { status, failure } = await statusProbe.probe(endpoint);
-    const foreign = endpoints.wrongClusterError(endpoint);
-    if (foreign !== undefined) return { endpoint, failure: foreign };
-    if (status !== undefined || endpoint.verified) return { endpoint, failure: undefined };
-    return { endpoint, failure: toError(failure) };
+  /** Probes a URL, and returns the reason if it is unusable. */
+  private async findProblem(url: string, needsProof: boolean): Promise<Error | undefined> {
+    const { endpoints, statusProbe, storeCheck } = this.calls.context;
+    const known = endpoints.all().find(({ name }) => name === url);
+    const endpoint = known ?? endpoints.probe(url);
+    try {
+      const { status, failure } = await statusProbe.probe(endpoint);
+      const problem = endpoints.wrongClusterError(endpoint);
+      if (problem !== undefined || (status === undefined && !endpoint.verified)) return problem ?? toError(failure);
+      if (!needsProof) return undefined;
+      const own = endpoints.pick({ target: "any", leader: undefined, avoid: undefined, policy: "same" });
+      const match = own && (await storeCheck.match(own, endpoint));
+      if (match === "same") return undefined;
+      return new Error(
+        match === "other" ? "it leads to another store" : "cannot confirm that it leads to the same store",
+      );
+    } finally {
+      if (known === undefined) endpoint.close();
+    }
   }
 
   private syncInBackground(): void {
@@ -188,6 +194,10 @@ export class MemberSync {
       }),
     );
   }
+}
+
+function withoutScheme(url: string): string {
+  return url.replace(/^https?:\/\//i, "");
 }
 
 function unreachableError(urls: readonly string[], failures: readonly Error[]): EtcdError {

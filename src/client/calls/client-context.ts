@@ -18,6 +18,7 @@ import {
   wrongCluster,
 } from "../transport/endpoint-balancer.js";
 import { interrupted, type MethodFacts, TransportError } from "../transport/transport.js";
+import { MoveFollower } from "./follow-move.js";
 import type { CallOptions, Target } from "./options.js";
 import { authMethods, isLocalRead } from "./rpc-table.js";
 import { StoreCheck } from "./separate-stores-check.js";
@@ -33,9 +34,10 @@ const newLeaderPollMs = 100;
 
 /** Thrown for a response from another cluster, which must not reach the caller. */
 export class ForeignClusterError extends TransportError {
-  constructor(endpoint: Endpoint, expected: bigint | undefined, sent: boolean) {
+  /** `lasting` means that the cluster is known not to be the successor of the client's. */
+  constructor(endpoint: Endpoint, expected: bigint | undefined, sent: boolean, lasting = false) {
     const cause = wrongCluster(endpoint, expected);
-    super(cause.message, { grpcStatus: Code.UNAVAILABLE, sent, cause });
+    super(cause.message, { grpcStatus: Code.UNAVAILABLE, sent, lasting, cause });
   }
 }
 
@@ -47,6 +49,7 @@ export class ClientContext {
   readonly statusPublisher: StatusPublisher;
   readonly statusProbe: StatusProbe;
   readonly storeCheck: StoreCheck;
+  readonly moves: MoveFollower;
   readonly connectionTracker: ConnectionTracker;
   private readonly closer = new AbortController();
   private backgroundProbeAtMs = Number.NEGATIVE_INFINITY;
@@ -83,6 +86,7 @@ export class ClientContext {
       if (this.statusProbe.isSettled) this.checkCluster(endpoint);
     };
     this.storeCheck = new StoreCheck({ ...parts, closing: this.closing });
+    this.moves = new MoveFollower({ ...parts, closing: this.closing });
     const onStatus = this.storeCheck.observeStatus.bind(this.storeCheck);
     this.statusProbe = new StatusProbe({ ...parts, closing: this.closing, onCluster, onStatus });
   }
@@ -102,6 +106,7 @@ export class ClientContext {
     await this.background;
     await this.statusProbe.close();
     await this.storeCheck.close();
+    await this.moves.close();
     this.statusPublisher.close();
   }
 
@@ -184,6 +189,7 @@ export class ClientContext {
     if (this.endpoints.isForeign(endpoint))
       throw new ForeignClusterError(endpoint, this.endpoints.clusterId, kind !== "read");
     if (channel === "calls") endpoint.verified = true;
+    this.moves.pollSoon();
     this.leader.observe(endpoint, header);
   }
 

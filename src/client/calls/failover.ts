@@ -22,6 +22,8 @@
  * the first cluster that responds. A write is sent only on a connection whose cluster is known, which costs one Status request per
  * reconnect. A response from another cluster is discarded unless the caller targeted that endpoint.
  *
+ * **Moves.** The successor of a cluster that has moved is the only other cluster that the client accepts. See `follow-move.ts`.
+ *
  * **Store check.** Unrelated clusters can have the same cluster ID. `separate-stores-check.ts` detects endpoints that lead to such separate
  * stores.
  */
@@ -55,13 +57,28 @@ import {
 import { type ClientContext, ForeignClusterError } from "./client-context.js";
 import { connectEndpoint, LostConnectRace } from "./connect-race.js";
 import type { CallOptions, Target } from "./options.js";
-import { classifyFailure, type FailureClassification, isPermanent } from "./retry.js";
-import { authMethods, isLocalRead, kvMethods, queues, sdkMethodName } from "./rpc-table.js";
+import {
+  asFenced,
+  classifyFailure,
+  type FailureClassification,
+  isPermanent,
+  mayBeFence,
+  type RetryContext,
+} from "./retry.js";
+import { authMethods, isLocalRead, kvMethods, queues, sdkMethodName, streamMethods } from "./rpc-table.js";
 
 /** Maximum time to retry a write that gets "no leader". Lets an election finish, but fails a call to a minority partition quickly. */
 const leaderlessMsMax = 600;
 /** An endpoint that sends no response at all for this long after a request is considered unreachable. */
 const unresponsiveMsMin = 1_000;
+
+const servedAfterMove: ReadonlySet<string> = new Set([
+  authMethods.authenticate.path,
+  streamMethods.leaseKeepAlive.path,
+]);
+/** An error is attributed to a fence that was seen this long before the request, unless a real alarm is listed. */
+const fenceAgeMsMax = 5_000;
+const movedMessage = "the cluster has moved, and this address does not lead to the new cluster yet";
 
 /** Internal options that other parts of the SDK can add to the caller's options. */
 export interface AttemptOptions extends CallOptions {
@@ -184,6 +201,7 @@ export class Attempts {
   async prepare(endpoint: Endpoint, channel: Channel): Promise<{ connection: Connection; wire: WireCall }> {
     this.count++;
     this.inFlight = false;
+    if (this.needsLook(endpoint)) await this.refuseUnlessCurrent(endpoint);
     const connection = endpoint.connection(channel);
     if (!connection.isReady()) await this.connect(endpoint, channel);
     if (this.method.kind === "write") await this.verify(endpoint);
@@ -237,6 +255,41 @@ export class Attempts {
     if (refusal !== undefined) throw refusal;
   }
 
+  private get followsMoves(): boolean {
+    return this.#context.settings.followMoves && !(typeof this.target === "object" && "endpoint" in this.target);
+  }
+
+  /** A cluster that has moved still serves local reads and logins. So it does renewals, if it is etcd, whose guard then renews the copies. */
+  private needsLook(endpoint: Endpoint): boolean {
+    const { endpoints, moves } = this.#context;
+    if (!moves.hasMoved) return endpoints.isForeign(endpoint) && this.followsMoves;
+    const isServed = this.method.leader === "irrelevant" || servedAfterMove.has(this.method.path);
+    return (!isServed || endpoints.isForeign(endpoint)) && this.followsMoves;
+  }
+
+  /** Throws TransportError unless the endpoint leads to the cluster that has the client's data now. */
+  private async refuseUnlessCurrent(endpoint: Endpoint): Promise<void> {
+    const { endpoints, moves } = this.#context;
+    const finding = (await this.scope.within(moves.look()))?.get(endpoint) ?? "unknown";
+    this.checkBounds();
+    if (finding === "foreign") throw new ForeignClusterError(endpoint, endpoints.clusterId, false, true);
+    if (finding === "moved" || (finding === "unknown" && moves.hasMoved))
+      throw new TransportError(movedMessage, { grpcStatus: Code.UNAVAILABLE, sent: false });
+    if (endpoints.isForeign(endpoint)) throw new ForeignClusterError(endpoint, endpoints.clusterId, false);
+  }
+
+  /** Lists the alarms to tell a fence from a real alarm. */
+  private async classifyFence(endpoint: Endpoint, failure: FailureClassification): Promise<FailureClassification> {
+    const { moves } = this.#context;
+    const finding = (await this.scope.within(moves.look()))?.get(endpoint) ?? "unknown";
+    // The fence may have been lifted since, or the address switched.
+    const isFenced =
+      failure.code === "Other" || (finding !== "alarm" && moves.fencedAtMs >= this.sentAtMs - fenceAgeMsMax);
+    if (!isFenced && (finding !== "unknown" || failure.code === "NoSpace")) return failure;
+    this.refusal = `${endpoint.name}: ${isFenced && failure.code !== "Other" ? "a cutover has fenced the cluster" : failure.serverMessage}`;
+    return asFenced(failure, isFenced, this.retryContext(endpoint));
+  }
+
   /** Whether the store check applies. It skips calls to a specific endpoint, and Authenticate, which those calls may need. */
   private get isStoreChecked(): boolean {
     const targetsEndpoint = typeof this.target === "object" && "endpoint" in this.target;
@@ -255,7 +308,8 @@ export class Attempts {
     this.inFlight &&= error.sent;
     this.everSent ||= this.inFlight;
     this.checkBounds(endpoint, error);
-    const classification = this.classify(endpoint, error);
+    let classification = this.classify(endpoint, error);
+    if (this.followsMoves && mayBeFence(error)) classification = await this.classifyFence(endpoint, classification);
     this.isAmbiguous ||= classification.outcome === "unknown";
     if (this.isAmbiguous) this.ambiguousError ??= this.failure(classification, endpoint, error);
     if (classification.serverMessage === "" && !(error instanceof ForeignClusterError))
@@ -276,17 +330,20 @@ export class Attempts {
   }
 
   private classify(endpoint: Endpoint, error: TransportError): FailureClassification {
+    if (!(error instanceof ForeignClusterError)) return classifyFailure(error, this.retryContext(endpoint));
+    const outcome = error.sent && this.method.kind !== "read" ? "unknown" : "not-applied";
+    const remedy = outcome === "unknown" ? "stop" : "elsewhere";
+    // The next attempt finds out whether that cluster is the successor.
+    return { code: "WrongCluster", outcome, remedy, passing: this.followsMoves && !error.lasting, serverMessage: "" };
+  }
+
+  private retryContext(endpoint: Endpoint): RetryContext {
     const { kind, path } = this.method;
-    if (error instanceof ForeignClusterError) {
-      const outcome = error.sent && kind !== "read" ? "unknown" : "not-applied";
-      const remedy = outcome === "unknown" ? "stop" : "elsewhere";
-      return { code: "WrongCluster", outcome, remedy, passing: false, serverMessage: "" };
-    }
     const { credentials, endpoints } = this.#context;
     const { wasConnected } = typeof this.target === "object" ? endpoint : endpoints;
     const { canRefresh, usesTokens } = credentials;
     const mode = this.options.retry ?? "safe";
-    return classifyFailure(error, { kind, mode, canRefresh, usesTokens, queues: queues(path), wasConnected });
+    return { kind, mode, canRefresh, usesTokens, queues: queues(path), wasConnected };
   }
 
   private failure(classification: FailureClassification, endpoint: Endpoint, cause: TransportError): EtcdError {
@@ -361,6 +418,8 @@ export class Attempts {
     if (this.hasOtherEndpoints(endpoint)) return;
     this.avoid.clear();
     this.#context.endpoints.refreshFromDns();
+    // An endpoint that was foreign may lead to the successor by now.
+    if (this.#context.endpoints.hasForeign) this.#context.moves.pollSoon(0);
     await this.backOff(pauseMsMax);
   }
 

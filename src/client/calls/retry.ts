@@ -72,7 +72,7 @@ const refusals: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
 ]);
 
-interface RetryContext {
+export interface RetryContext {
   readonly kind: MethodFacts["kind"];
   readonly mode: "safe" | "idempotent" | "none";
   /** Whether the client can fetch a new token. */
@@ -95,15 +95,43 @@ export function classifyFailure(failure: TransportError, retryContext: RetryCont
   if (!failure.sent) return classifyUnsent(failure, retryContext);
   const name = statusName(failure.message);
   if (name !== undefined) return classifyServerError(name, failure, retryContext);
-  // Waiting for the address to be switched would not help, because the client refuses another cluster.
-  if (failure.message.startsWith(movedStatus("").message))
+  if (isMovedError(failure))
     return { code: "Other", outcome: "not-applied", remedy: "stop", passing: false, serverMessage: failure.message };
-  const refused = refusals.has(failure.grpcStatus);
+  const refused = isRefusal(failure);
   const outcome = refused || retryContext.kind === "read" ? "not-applied" : "unknown";
   const code = toErrorCode(failure.grpcStatus);
   const remedy = refused || !isTransient(failure.grpcStatus) ? "stop" : remedyIfRetrySafe("elsewhere", retryContext);
   const passing = isTransient(failure.grpcStatus);
   return { code, outcome, remedy, passing, serverMessage: code === "ConnectionLost" ? "" : failure.message };
+}
+
+export function isRefusal({ grpcStatus }: TransportError): boolean {
+  return refusals.has(grpcStatus);
+}
+
+function isMovedError({ message }: TransportError): boolean {
+  return message.startsWith(movedStatus("").message);
+}
+
+/** Whether the fence of a cutover causes such errors. A real alarm causes two of them as well. */
+export function mayBeFence(failure: TransportError): boolean {
+  const name = statusName(failure.message);
+  return name === undefined ? isMovedError(failure) : lasting.has(name);
+}
+
+/**
+ * Makes an outage of an error that a fence has caused, or may have caused. Even under a fence, etcd can report NoSpace for a write that it
+ * has applied, and Lock and Campaign may have written their key.
+ */
+export function asFenced(
+  failure: FailureClassification,
+  isCertain: boolean,
+  retryContext: RetryContext,
+): FailureClassification {
+  const isRefused = failure.outcome === "not-applied" || (isCertain && failure.code === "Corrupt");
+  if (!isRefused || retryContext.queues)
+    return { ...failure, outcome: "unknown", remedy: remedyIfRetrySafe("again", retryContext), passing: true };
+  return { ...failure, outcome: "not-applied", remedy: retryContext.mode === "none" ? "stop" : "again", passing: true };
 }
 
 function classifyUnsent(failure: TransportError, { wasConnected }: RetryContext): FailureClassification {

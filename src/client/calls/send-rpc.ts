@@ -239,12 +239,13 @@ export class Calls {
     const hasPlainOptions =
       signal === undefined && sendWhile === undefined && typeof target === "string" && timeoutMs > 0;
     if (!hasPlainOptions || context.closing.aborted || !context.storeCheck.isClear) return undefined;
+    if (context.moves.hasMoved) return undefined;
     if (context.credentials.usesTokens && this.deadlineMs(facts, options) === undefined) return undefined;
     if (context.pendingDiscovery(target, facts) !== undefined) return undefined;
     if (context.leaderSearch(target, facts) !== undefined) return undefined;
     const leader = context.leaderFor(target, facts);
     const endpoint = context.endpoints.pick({ target, leader, avoid: undefined, policy: context.policyFor(facts) });
-    if (endpoint === undefined) return undefined;
+    if (endpoint === undefined || context.endpoints.isForeign(endpoint)) return undefined;
     const connection = endpoint.connection("calls");
     const isConnectionUsable =
       connection.isReady() && (facts.kind !== "write" || context.statusProbe.isVerified(endpoint));

@@ -5,10 +5,16 @@
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { proveSeparate, separateStoresMessage } from "../../base/revisions/separate-stores.js";
+import {
+  matchStore,
+  proveSeparate,
+  type StoreMatch,
+  separateStoresMessage,
+} from "../../base/revisions/separate-stores.js";
 import { EtcdError } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import type { MethodFacts } from "../transport/transport.js";
+import { leaseMethods } from "./rpc-table.js";
 import { type SamplerParts, StoreSampler } from "./separate-stores-probes.js";
 
 /**
@@ -129,6 +135,14 @@ export class StoreCheck {
         listed.filter((other) => other !== endpoint).map((other) => this.runComparison([endpoint, other])),
       );
     });
+  }
+
+  /** Finds out whether an address from the member list leads to the same store as one of the client's endpoints. */
+  match(own: Endpoint, advertised: Endpoint): Promise<StoreMatch> {
+    const { sampler } = this;
+    // No lease has ID 0, so this request adds an entry to the Raft log but changes no data.
+    const advanceLog = () => sampler.request(own, leaseMethods.leaseRevoke, { ID: 0n });
+    return matchStore({ ...sampler.callsFor(own), advanceLog }, sampler.callsFor(advertised));
   }
 
   /** Resolves when no request is in flight. */

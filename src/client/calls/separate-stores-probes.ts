@@ -1,5 +1,6 @@
 /**
- * Sends the requests that separate-stores-check.ts uses to compare endpoints. Logs in when necessary, because a store rejects other stores' tokens.
+ * Sends the requests that separate-stores-check.ts and follow-move.ts use to examine endpoints. Logs in when necessary, because a store
+ * rejects other stores' tokens.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "../../../proto/status.js";
@@ -56,7 +57,8 @@ export class StoreSampler {
     return { untilMs: this.parts.settings.clock.now() + compareMsMax, tried: new Set() };
   }
 
-  callsFor(endpoint: Endpoint, comparison: Comparison): StoreCalls {
+  /** Without `comparison`, each call has its own timeout. */
+  callsFor(endpoint: Endpoint, comparison?: Comparison): StoreCalls {
     return {
       status: () => this.call(endpoint, maintenanceMethods.status, {}, comparison),
       memberList: (linearizable) => this.call(endpoint, clusterMethods.memberList, { linearizable }, comparison),
@@ -77,13 +79,22 @@ export class StoreSampler {
   }
 
   /** Returns undefined if the endpoint is down or rejects the request. The client's regular calls report those errors. */
-  private async call<Req, Res>(endpoint: Endpoint, method: Method<Req, Res>, request: Req, comparison: Comparison) {
-    const send = () => this.send(endpoint, method, request, comparison);
-    let result = await send();
-    const isRejected = result instanceof TransportError && result.sent && tokenFailures.has(result.grpcStatus);
-    if (isRejected && !comparison.tried.has(endpoint) && (await this.logIn(endpoint, comparison)))
-      result = await send();
+  private async call<Req, Res>(endpoint: Endpoint, method: Method<Req, Res>, request: Req, comparison?: Comparison) {
+    const result = await this.request(endpoint, method, request, comparison);
     return result instanceof TransportError ? undefined : result;
+  }
+
+  /** Resolves with the response or the error, or with undefined if the time is up or the client is closing. */
+  async request<Req, Res>(
+    endpoint: Endpoint,
+    method: Method<Req, Res>,
+    request: Req,
+    comparison: Comparison = this.begin(),
+  ): Promise<Res | TransportError | undefined> {
+    const send = () => this.send(endpoint, method, request, comparison);
+    const result = await send();
+    const isRejected = result instanceof TransportError && result.sent && tokenFailures.has(result.grpcStatus);
+    return isRejected && !comparison.tried.has(endpoint) && (await this.logIn(endpoint, comparison)) ? send() : result;
   }
 
   /** Returns false if there is no password or the endpoint rejects it. */

@@ -310,6 +310,12 @@ export class LeaderTracker {
     this.set(undefined);
   }
 
+  /** Starts over for another cluster, whose terms may be lower. */
+  reset(): void {
+    this.forget();
+    this.termMax = 0n;
+  }
+
   /** Runs one leader lookup that all waiting calls share. `probe` must pass its result to `learn` and must not reject. */
   refresh(probe: () => Promise<void>): Promise<void> {
     this.refreshing ??= probe().finally(() => {

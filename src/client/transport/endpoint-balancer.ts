@@ -89,6 +89,10 @@ export class Endpoints {
     return clusterId !== undefined && this.clusterId !== undefined && clusterId !== this.clusterId;
   }
 
+  get hasForeign(): boolean {
+    return this.list.some((endpoint) => this.isForeign(endpoint));
+  }
+
   /** Returns the error for an endpoint of a different cluster, or undefined if the endpoint can be used. */
   wrongClusterError(endpoint: Endpoint): EtcdError | undefined {
     return this.isForeign(endpoint) ? wrongCluster(endpoint, this.clusterId) : undefined;
@@ -131,8 +135,8 @@ export class Endpoints {
   }
 
   /**
-   * Returns the endpoint to try next, or undefined if the target is a member with no known endpoint. Throws an EtcdError if no endpoint
-   * belongs to the client's cluster.
+   * Returns the endpoint to try next, or undefined if the target is a member with no known endpoint. If no endpoint belongs to the
+   * client's cluster, throws an EtcdError, unless the client follows moves.
    */
   pick({ target, leader, avoid, policy }: Preference): Endpoint | undefined {
     if (typeof target === "object" && "endpoint" in target) return this.getOrCreate(target.endpoint);
@@ -266,6 +270,8 @@ export class Endpoints {
       best = endpoint;
       bestRank = rank;
     }
+    // The call then finds out whether that cluster is the successor of the client's.
+    if (this.settings.followMoves) best ??= list[start % list.length];
     if (best === undefined) throw this.noEndpointError();
     return best;
   }
@@ -460,6 +466,18 @@ export class Endpoint {
     }
     for (const stream of this.resumableStreams) cancelWhenIdle(stream);
     this.checkDrained();
+  }
+
+  get hasStreams(): boolean {
+    return this.busy.streams > 0;
+  }
+
+  /** Closes a connection, so that its next use follows the address anew. Resumable streams reopen, and other calls in flight fail. */
+  disconnect(channel: Channel): void {
+    const connection = this.#connections.get(channel);
+    if (channel === "streams") for (const stream of this.resumableStreams) stream.cancel();
+    this.verified = false;
+    if (connection !== undefined) this.drop(channel, connection);
   }
 
   close(): void {

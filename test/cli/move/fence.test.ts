@@ -66,7 +66,7 @@ describe("a litecd cluster that has moved", () => {
 describe("the guard of an etcd cluster", () => {
   it("is required, and keeps a lock from a second holder for as long as the first renews it", async () => {
     await using moving = await fromEtcd();
-    await using behind = createClient({ endpoints: moving.source.address });
+    await using behind = createClient({ endpoints: moving.source.address, followMoves: false });
     const held = await lock(behind, "job", { ttl: 5 });
     expect(await moving.refusal()).toMatch(/the source has leases.*without --cut-over/);
     expect(await acceptsWrites(moving.source)).toBe(true);

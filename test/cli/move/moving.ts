@@ -3,8 +3,8 @@ import { execFile, spawn } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
+import { isMoveLease } from "../../../proto/status.js";
 import { moveMetadata } from "../../../src/admin/transfer/fence-calls.js";
-import { isLockLease } from "../../../src/cli/transfer/move-cluster/moving-cluster.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../../src/server/testing/types.js";
@@ -83,7 +83,7 @@ export class Moving implements AsyncDisposable {
     const cluster = await Cluster.create({ program: servers[server], size, flags: all, scheme, token });
     this.defer(() => cluster.dispose());
     const endpoints = cluster.endpoints.map((endpoint) => `${scheme}://${endpoint}`);
-    const client = createClient({ endpoints, timeoutMs: 60_000, ...this.options.client });
+    const client = createClient({ endpoints, timeoutMs: 60_000, followMoves: false, ...this.options.client });
     this.defer(() => client.close());
     return { cluster, client, address: endpoints.join() };
   }
@@ -206,7 +206,7 @@ export function acceptsWrites({ client }: End): Promise<boolean> {
 async function describe(client: EtcdClient) {
   const options = { target: "leader", metadata: moveMetadata } as const;
   const ids = (await client.leases.list(options))
-    .filter((id) => !isLockLease(id))
+    .filter((id) => !isMoveLease(id))
     .map(String)
     .toSorted()
     .map(BigInt);

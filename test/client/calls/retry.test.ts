@@ -58,7 +58,7 @@ class ScriptedTransport implements Transport {
 
   private async nextResult<Req, Res>(endpoint: string, method: Method<Req, Res>, call: WireCall): Promise<Res> {
     // The client's own topology probes do not count as attempts.
-    if (/\/(Status|MemberList)$/.test(method.path)) return method.decode(Buffer.alloc(0));
+    if (/\/(Status|MemberList|Alarm)$/.test(method.path)) return method.decode(Buffer.alloc(0));
     this.attempts.push({ endpoint, path: method.path, metadata: call.metadata, deadlineMs: call.deadlineMs });
     this.onAttempt();
     const nextResult = this.script.shift() ?? "ok";

@@ -62,7 +62,8 @@ onTargets("security scenarios", (target) => {
 
     it("logs in once per token expiry: for fifty calls, for one call, and for a watch that reconnects", async () => {
       await using proxy = await startTcpProxy(server.endpoint);
-      await using client = createClient({ endpoints: proxy.endpoint, auth: root });
+      // The poll for a fence would keep the token in use, so that it never expired.
+      await using client = createClient({ endpoints: proxy.endpoint, auth: root, followMoves: false });
       await using watch = client.watch("renewed");
       await watch.started;
       await tokensExpired();

@@ -69,12 +69,12 @@ describe("sync", () => {
     expect(client.endpoints).toEqual(["a"]);
   });
 
-  it("accepts an unreachable endpoint if another one is reachable", async () => {
+  it("accepts an unreachable endpoint if another one is reachable, and the client reaches a member as advertised", async () => {
     const cluster = new FakeCluster(["a", "b"]);
-    cluster.memberList = [entry("m1", "b"), entry("m2", "nowhere")];
+    cluster.memberList = [entry("m0", "a"), entry("m1", "b"), entry("m2", "nowhere")];
     await using client = createClient({ endpoints: "a", transport: cluster });
     await client.sync();
-    expect(client.endpoints).toEqual(["b", "nowhere"]);
+    expect(client.endpoints).toEqual(["a", "b", "nowhere"]);
   });
 
   it("runs every syncIntervalMs and logs failures", async () => {

@@ -1,7 +1,7 @@
 /** `alarm disarm`: deactivates every alarm, one by one. */
 import * as Flags from "@oclif/core/flags";
 import type { AlarmMember } from "../../../../proto/gen/etcd/rpc.js";
-import { isFence, isMoved } from "../../../admin/transfer/fence.js";
+import { isFence, isMoved } from "../../../../proto/status.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 

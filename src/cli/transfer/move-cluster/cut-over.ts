@@ -1,8 +1,10 @@
 /** `make-mirror --cut-over`: fences the source, copies its last revisions, and compares the clusters. */
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
+import { fenceId, fenceNoticeId, guardLockId, isMoved, mirrorLockId, movedId } from "../../../../proto/status.js";
 import { errorText } from "../../../admin/error-text.js";
-import { fenceId, giveUpAdvice, guardLockId, isMoved, movedId } from "../../../admin/transfer/fence.js";
+import { ignoreError } from "../../../admin/ignore-error.js";
+import { giveUpAdvice } from "../../../admin/transfer/fence.js";
 import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
 import { unlessAborted } from "../../../base/async/abort.js";
 import { abortOnInterrupt, reraiseSignal, terminationSignals } from "../../../base/signals.js";
@@ -13,7 +15,7 @@ import { writeError } from "../../terminal/streams.js";
 import type { AuthPlan } from "./cut-over-auth.js";
 import { type AccessPlan, planAccess } from "./cut-over-clients.js";
 import { moveErrorText, restartAdvice } from "./move-errors.js";
-import { type Move, mirrorLockId, NotACopy } from "./moving-cluster.js";
+import { type Move, NotACopy, successorLease } from "./moving-cluster.js";
 import { isLocked } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
 import { checkSourceFence, guardReason, type SourceFence } from "./source-fence.js";
@@ -32,6 +34,10 @@ const roundMsMax = 5_000;
 const slowRoundsMax = 3;
 const stallMsMax = 30_000;
 const pauseReportMs = 6_000;
+/** No lease expires under the fence, so the notice only needs to last until then. */
+const noticeTtlSeconds = 60;
+/** A client that has been idle for longer than this no longer follows the move. */
+const successorTtlSeconds = 30 * 86_400;
 const guardWaitMsMax = 10_000;
 const reportedGrowthBytesMin = 1_000_000n;
 
@@ -186,6 +192,7 @@ export class CutOver {
     // The mirror may have ended while the user read the plan.
     if (!this.mirrors && !(await isLocked(destination, mirrorLockId)))
       throw new Failure(ExitCode.Error, "the mirror has ended");
+    if (!kind.seals) await this.announceFence();
     const startedMs = performance.now();
     this.pauseReports = setInterval(() => this.reportPause(startedMs), pauseReportMs).unref();
     await this.raise("fenced", () => source.fence.raise(this.fence, kind.isFragile));
@@ -204,6 +211,11 @@ export class CutOver {
     if (!this.mirrors && !kind.seals) await this.awaitGuard();
     if ((await source.revision()) !== revision) throw new Disarmed();
     return { revision, pauseMs: performance.now() - startedMs };
+  }
+
+  /** A source that is full or already fenced grants no lease. Its clients then notice the fence at their next write. */
+  private async announceFence(): Promise<void> {
+    await ignoreError(ignoreError(this.move.source.mark(fenceNoticeId, noticeTtlSeconds), "NoSpace"), "Corrupt");
   }
 
   private settleLeases(when: "before the fence" | "under the fence"): Promise<void> {
@@ -351,7 +363,10 @@ export class CutOver {
   }
 
   private async report(revision: bigint, how: string): Promise<void> {
-    const { source } = this.move;
+    const { source, destination } = this.move;
+    const record = await successorLease(this.move);
+    if ((await destination.raw.lease.leaseTimeToLive({ ID: record }, destination.call())).grantedTTL === 0n)
+      await destination.mark(record, successorTtlSeconds);
     // A holder trusts its last renewal at the source for a full TTL.
     const ttl = await this.mirror.leases.renew(await source.leases());
     const isSealed = await source.fence.isSealed();

@@ -3,7 +3,8 @@
  * guard keeps the copies of such leases alive, so that nobody else gets those locks, and it maintains the fence. A member that refuses
  * connections may be about to restart, so only the operator can confirm that the old cluster has stopped.
  */
-import { guardLockId, isMoved, liftingId } from "../../../admin/transfer/fence.js";
+
+import { guardLockId, isMoved, liftingId } from "../../../../proto/status.js";
 import { Fence, guardMs, OtherCluster } from "../../../admin/transfer/fence-calls.js";
 import { sleep } from "../../../base/async/abort.js";
 import { aborted, abortOnInterrupt } from "../../../base/signals.js";
@@ -54,7 +55,7 @@ export class Guard {
   async run(): Promise<void> {
     const { source } = this.move;
     const askedMs = performance.now();
-    const [{ clusterId = 0n, revision = 0n } = {}, { members }, isFragile, ids, { fences }] = await Promise.all([
+    const [{ clusterId = 0n, revision = 0n } = {}, list, isFragile, ids, { fences }] = await Promise.all([
       source.header(),
       source.raw.cluster.memberList({}, source.call()),
       source.fence.isFragile(),
@@ -63,15 +64,11 @@ export class Guard {
     ]);
     if (fences.some(isMoved) && !fences.includes(liftingId)) this.seenMs = askedMs;
     for (const id of ids) this.leases.set(id, { isAlive: true, isRenewed: false });
-    const old = new OldMembers(
-      source,
-      clusterId,
-      members.map(({ clientURLs }) => clientURLs),
-    );
     await this.mirror.leases.keepOnly(ids);
     await this.lock.take();
     source.session.muteNotices();
     try {
+      const old = await OldMembers.of(source, clusterId, list);
       const interrupt = abortOnInterrupt();
       await writeOut(`The source has moved at revision ${revision}. Guarding it until its members are stopped.\n`);
       const ending = await Promise.race([

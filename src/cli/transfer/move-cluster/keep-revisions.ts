@@ -1,6 +1,6 @@
 /** `make-mirror --keep-revisions`: checks the state of both clusters, and then follows the source or cuts over. */
 import { AlarmType } from "../../../../proto/gen/etcd/rpc.js";
-import { fenceId, isFence, isMoved, movedId } from "../../../admin/transfer/fence.js";
+import { fenceId, isFence, isMoved, mirrorLockId, movedId } from "../../../../proto/status.js";
 import { sleep } from "../../../base/async/abort.js";
 import { formatCount, hexId } from "../../../base/text/format-numbers.js";
 import { isEtcdError } from "../../../client/index.js";
@@ -15,7 +15,7 @@ import type { AccessPlan } from "./cut-over-clients.js";
 import { Guard } from "./guard.js";
 import { LagMeter } from "./lag-meter.js";
 import { describeSilence, moveErrorText, restartAdvice } from "./move-errors.js";
-import { isTransient, type Move, MovingCluster, mirrorLockId } from "./moving-cluster.js";
+import { isTransient, type Move, MovingCluster } from "./moving-cluster.js";
 import { isLocked } from "./replay-lock.js";
 import { RevisionMirror } from "./revision-mirror.js";
 

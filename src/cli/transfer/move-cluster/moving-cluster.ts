@@ -1,7 +1,7 @@
 /** The calls that a move makes to either cluster. They go to the leader, so that pipelined writes arrive in order. */
 import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
+import { isMoveLease, successorLeaseId } from "../../../../proto/status.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
-import { guardLockId } from "../../../admin/transfer/fence.js";
 import { Fence, moveMetadata } from "../../../admin/transfer/fence-calls.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
@@ -15,13 +15,6 @@ export interface Move {
 
 /** The lowest key. As a range end, it means that the range has no end. */
 export const firstKey: Uint8Array = Uint8Array.of(0);
-
-/** The lease that serves as the lock of a mirror. */
-export const mirrorLockId = 0x7e9ce000_00000001n;
-
-export function isLockLease(id: bigint): boolean {
-  return id === mirrorLockId || id === guardLockId;
-}
 
 export class MovingCluster {
   readonly session: Session;
@@ -73,12 +66,29 @@ export class MovingCluster {
     return low;
   }
 
-  /** Lists the leases, without the locks of a move. */
+  /** Grants a lease that nobody renews, in place of any with that ID. */
+  async mark(ID: bigint, ttlSeconds: number): Promise<void> {
+    await this.unmark(ID);
+    const grant = this.raw.lease.leaseGrant({ ID, TTL: BigInt(ttlSeconds) }, this.call({ retry: "idempotent" }));
+    await ignoreError(grant, "LeaseExist");
+  }
+
+  async unmark(ID: bigint): Promise<void> {
+    await ignoreError(this.raw.lease.leaseRevoke({ ID }, this.call({ retry: "idempotent" })), "LeaseNotFound");
+  }
+
+  /** Lists the leases, without those of a move. */
   async leases(): Promise<readonly bigint[]> {
     const list = () => this.raw.lease.leaseLeases({}, this.call());
     const { leases } = await atCurrentMember(this.session.client, list, this.call());
-    return leases.map(({ ID }) => ID).filter((id) => !isLockLease(id));
+    return leases.map(({ ID }) => ID).filter((id) => !isMoveLease(id));
   }
+}
+
+/** The lease at the destination by which litecd's SDK recognizes it as the successor of the source. */
+export async function successorLease({ source, destination }: Move): Promise<bigint> {
+  const [from, to] = await Promise.all([source.header(), destination.header()]);
+  return successorLeaseId(from?.clusterId ?? 0n, to?.clusterId ?? 0n);
 }
 
 /** Whether a later call may succeed. The client gives up after one new token, but a cutover changes several users in a row. */

@@ -1,4 +1,6 @@
 /** Finds out which members of a cluster that has moved still run. */
+import type { MemberListResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { matchAdvertised } from "../../../admin/members/advertised-urls.js";
 import { readPage } from "../../../admin/members/http-pages.js";
 import type { MovingCluster } from "./moving-cluster.js";
 
@@ -20,6 +22,16 @@ export class OldMembers {
     this.source = source;
     this.clusterId = clusterId;
     this.advertised = advertised;
+  }
+
+  /** Leaves out the advertised URLs that lead to another store, which the guard would otherwise fence. */
+  static async of(source: MovingCluster, clusterId: bigint, list: MemberListResponse): Promise<OldMembers> {
+    const urls = list.members.flatMap(({ clientURLs }) => clientURLs);
+    const matches = await Promise.all(urls.map((url) => matchAdvertised(source.session, list, url)));
+    const own = list.members.map(({ clientURLs }) =>
+      clientURLs.filter((url) => matches[urls.indexOf(url)] !== "other"),
+    );
+    return new OldMembers(source, clusterId, own);
   }
 
   /** Once every member has responded at an address of its own, the given endpoints no longer matter. They may be a load balancer. */

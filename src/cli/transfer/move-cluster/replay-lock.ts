@@ -1,9 +1,11 @@
 /** Lets only one mirror write to a destination, and shows that a guard runs. Each lock is a lease with a fixed ID, because a key would use up a revision. */
+
 import { setTimeout as delay } from "node:timers/promises";
+import { mirrorLockId } from "../../../../proto/status.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
 import type { Lease } from "../../../client/index.js";
 import { ExitCode, Failure } from "../../failure.js";
-import { type MovingCluster, mirrorLockId } from "./moving-cluster.js";
+import { type MovingCluster } from "./moving-cluster.js";
 
 const ttlSeconds = 5;
 const pollMs = 100;

@@ -1,5 +1,6 @@
 /** `make-mirror --keep-revisions`: replays every revision, lease and compaction of the source at a destination that is a copy of it. */
-import { status } from "../../../../proto/status.js";
+
+import { mirrorLockId, status } from "../../../../proto/status.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
 import { sleep, unlessAborted } from "../../../base/async/abort.js";
 import { Mutex } from "../../../base/async/mutex.js";
@@ -9,7 +10,7 @@ import { leaseSyncMs } from "../mirror.js";
 import type { Revision } from "../mirror-events.js";
 import { CopyCheck, compactedSource } from "./copy-check.js";
 import { describeSilence } from "./move-errors.js";
-import { isTransient, type Move, mirrorLockId, NotACopy, ownWrite } from "./moving-cluster.js";
+import { isTransient, type Move, NotACopy, ownWrite, successorLease } from "./moving-cluster.js";
 import { ReplayLeases } from "./replay-leases.js";
 import { ReplayLock } from "./replay-lock.js";
 import { ReplayWriter } from "./replay-writer.js";
@@ -60,6 +61,8 @@ export class RevisionMirror {
   async claim(): Promise<void> {
     await this.lock.take();
     await this.prepare();
+    // After a rollback, the destination still has the record of the first cutover.
+    await this.move.destination.unmark(await successorLease(this.move));
   }
 
   /** Resolves when the mirror has been stopped. */

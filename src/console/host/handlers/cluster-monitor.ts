@@ -115,7 +115,7 @@ export class ClusterMonitor implements Disposable {
 
   /** The endpoints at which the members responded in the latest sample. */
   get endpoints(): readonly string[] {
-    return this.latest?.measurement.facts.members.flatMap(({ endpoint }) => endpoint ?? []) ?? [];
+    return this.latest?.measurement.members.flatMap(({ endpoint }) => endpoint ?? []) ?? [];
   }
 
   /** True if the latest sample failed, or if a voting member responded but could not serve a linearizable read. */
