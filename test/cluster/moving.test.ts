@@ -1,6 +1,7 @@
 /** Moves three members with TLS and authentication from etcd to litecd and back, under random load and while leaders are killed. */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, onTestFinished } from "vitest";
+import { isMoveLease } from "../../proto/status.js";
 import { createClient, type EtcdClient, isEtcdError, op } from "../../src/client/index.js";
 import { type End, ended, Moving } from "../cli/move/moving.js";
 import { TestCa } from "../support/certificates.js";
@@ -94,7 +95,11 @@ it("keeps every revision, lease and password, there and back", { timeout: 400_00
     // Short leases would expire at the destination before the test could compare them.
     ttl = 600;
     const ttls = async () =>
-      Promise.all((await client.leases.list()).map(async (id) => (await client.leases.timeToLive(id))?.grantedTtl));
+      Promise.all(
+        (await client.leases.list())
+          .filter((id) => !isMoveLease(id))
+          .map(async (id) => (await client.leases.timeToLive(id))?.grantedTtl),
+      );
     await expect
       .poll(ttls, { interval: 500 })
       .toSatisfy((all: unknown[]) => all.length > 0 && all.every((one) => one === 600));

@@ -64,7 +64,7 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     for (const [name, { endpoint }] of Object.entries({ wanted, other })) await run([endpoint], "put", "name", name);
     const at = (...args: string[]) => run([wanted.endpoint], ...args);
     await using client = createClient({ endpoints: wanted.endpoint });
-    await expect(client.sync()).rejects.toThrow("it leads to another store");
+    await expect(client.sync()).rejects.toThrow("another store with the same IDs");
     expect(await client.get("name")).toMatchObject({ value: "wanted" });
     expect(await at("get", "name", "--member=default")).toEqual({ failed: false, output: "name\nwanted\n" });
     const named = expect.stringContaining("another store with the same IDs");

@@ -1,4 +1,6 @@
 /** The `doctor` checks of each member's part in the cluster. */
+
+import { mismatchTexts } from "../../base/revisions/separate-stores.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
@@ -102,6 +104,11 @@ function memberSilent(facts: Facts): Outcome {
         what: `${member.name} is not responding at ${urls}: ${why}`,
       };
       if (why === silentMessage) return { ...finding, help: waitingAdvice(hexId(member.id)) };
+      if (why === mismatchTexts.other || why === mismatchTexts.unknown)
+        return {
+          ...finding,
+          help: "The member may be healthy. Add an address that reaches it from here to --endpoints.",
+        };
       if (why.includes("may be revoked")) return { ...finding, help: refusedAdvice };
       return {
         ...finding,

@@ -9,8 +9,6 @@ import {
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 
-export const otherStoreText = "another store with the same IDs responds at this address";
-
 /** It is short so that a check does not wait long for an endpoint that is down or has no quorum. */
 export const storeCallMsMax = 1_000;
 /** A comparison adds entries to the Raft log, so one without a result is repeated only after this time. */
@@ -25,9 +23,15 @@ export async function matchAdvertised(
   list: MemberListResponse,
   url: string,
 ): Promise<StoreMatch> {
-  const { client, endpoints } = cluster;
+  const { endpoints } = cluster;
   const isChosen = (one: string): boolean => endpoints.some((own) => cluster.web(own).url === cluster.web(one).url);
-  if (isChosen(url) || isReachedAsAdvertised(list, isChosen)) return "same";
+  if (isChosen(url)) return "same";
+  const match = await compareOnce(cluster, url);
+  return match === "unknown" && isReachedAsAdvertised(list, isChosen) ? "same" : match;
+}
+
+async function compareOnce(cluster: Pick<ConnectedCluster, "client" | "at">, url: string): Promise<StoreMatch> {
+  const { client } = cluster;
   const known = matches.get(client) ?? new Map<string, Known>();
   matches.set(client, known);
   const earlier = known.get(url);

@@ -1,9 +1,11 @@
 /** Finds the endpoint of a member by its name or ID. */
+
+import { mismatchTexts } from "../../base/revisions/separate-stores.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import type { CallOptions } from "../../client/index.js";
 import { type Connection, createClientFor, httpTarget } from "../connection/connection.js";
 import { OperationError } from "../operation-error.js";
-import { matchAdvertised, otherStoreText } from "./advertised-urls.js";
+import { matchAdvertised } from "./advertised-urls.js";
 
 /**
  * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws OperationError if
@@ -36,8 +38,7 @@ export async function connectionTo(member: string, connection: Connection, timeo
     if (header?.memberId !== found.ID) throw new Error("a different member responds at this address");
     const match = await matchAdvertised(cluster, list, endpoint);
     if (match === "same") return endpoint;
-    const why = match === "other" ? otherStoreText : "cannot confirm that this address leads to the same cluster";
-    problem = `${member} advertises ${endpoint}, but ${why}: pass the member's own address in --endpoints`;
+    problem = `${member} advertises ${endpoint}, but ${mismatchTexts[match]}: pass the member's own address in --endpoints`;
     throw new Error(problem);
   });
   try {

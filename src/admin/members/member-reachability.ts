@@ -7,6 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { keyBytes } from "../../base/keys/keys.js";
+import { mismatchTexts } from "../../base/revisions/separate-stores.js";
 import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
@@ -16,7 +17,7 @@ import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknow
 import type { Grants } from "../keys/readable-keys.js";
 import { OperationError } from "../operation-error.js";
 import { moveMetadata } from "../transfer/fence-calls.js";
-import { matchAdvertised, otherStoreText } from "./advertised-urls.js";
+import { matchAdvertised } from "./advertised-urls.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
@@ -240,7 +241,10 @@ async function surveyMember(
     member.clientURLs.map(async (url) => {
       const status = await statusAt(probe, url, member.ID);
       const match = isReachable(status) ? await matchAdvertised(probe.cluster, response, url) : "unknown";
-      return { url, status: match === "other" ? unknown(otherStoreText) : status, isUnproven: match !== "same" };
+      if (match === "same") return { url, status, isUnproven: false };
+      // A member without a leader cannot be compared, but neither can it pass for a quorum or accept a test write.
+      const isHarmless = match === "unknown" && (knownValue(status)?.leader ?? 0n) === 0n;
+      return { url, status: isHarmless ? status : unknown(mismatchTexts[match]), isUnproven: true };
     }),
   );
   const urls = urlStatuses.map(({ url, status }) => ({

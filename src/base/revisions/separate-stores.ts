@@ -70,6 +70,12 @@ export async function proveSeparate(
 /** Whether an address leads to the store that the user chose. It is "unknown" if either lacks a quorum, or refuses the calls. */
 export type StoreMatch = "same" | "other" | "unknown";
 
+/** Why an advertised URL is not used. */
+export const mismatchTexts = {
+  other: "another store with the same IDs responds at this address",
+  unknown: "nothing confirms that this address leads to the same cluster",
+} as const;
+
 /** How often a member may be asked whether it has caught up with a log entry, and the pause between two requests. */
 const catchUp = { triesMax: 10, pauseMs: 30 } as const;
 
@@ -86,6 +92,8 @@ export async function matchStore(chosen: StoreCalls, advertised: StoreCalls): Pr
   for (let round = 0; round < rounds && index !== undefined; round++)
     index = await followEntry(chosen, advertised, index);
   if (index !== undefined) return "same";
+  // The chosen store has committed nothing, so it has lost its quorum, and further calls would only time out.
+  if (((await chosen.status())?.raftIndex ?? 0n) <= ours.raftIndex) return "unknown";
   const pair = [{ ...chosen, advanceLog: undefined }, advertised] as const;
   return (await proveSeparate(pair, ours.header.memberId !== theirs.header.memberId)) === undefined
     ? "unknown"
@@ -109,7 +117,7 @@ async function followEntry(chosen: StoreCalls, other: StoreCalls, before: bigint
   return undefined;
 }
 
-/** Whether the member that sent the list advertises the address at which it was reached. Its addresses then mean the same here. */
+/** Whether the member that sent the list advertises the address at which it was reached. If {@link matchStore} has no result, the list is then trusted. */
 export function isReachedAsAdvertised({ header, members }: MemberList, isChosen: (url: string) => boolean): boolean {
   return members.some(({ ID, clientURLs }) => ID === header?.memberId && clientURLs.some(isChosen));
 }

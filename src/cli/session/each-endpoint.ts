@@ -19,13 +19,16 @@ export async function chosenEndpoints(session: Session): Promise<readonly string
       });
     });
   const urls = list.members.flatMap((member) => member.clientURLs);
-  const { matchAdvertised, otherStoreText } = await import("../../admin/members/advertised-urls.js");
+  const { matchAdvertised } = await import("../../admin/members/advertised-urls.js");
   // A member that is down or cut off cannot be compared, and these commands exist to report it.
   const matches = await Promise.all(urls.map((url) => matchAdvertised(session, list, url)));
   const other = urls[matches.indexOf("other")];
   if (other === undefined) return urls;
   const advice = "list the members' own addresses in --endpoints, and omit --cluster";
-  throw new Failure(ExitCode.Error, `a member advertises ${other}, but ${otherStoreText}: ${advice}`);
+  throw new Failure(
+    ExitCode.Error,
+    `a member advertises ${other}, but another store with the same IDs responds there: ${advice}`,
+  );
 }
 
 /** Prints the message `what`, followed by the error of a call to an endpoint. Returns the error as a Failure. */

@@ -2,7 +2,7 @@
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { isError, toError } from "../../base/error-values.js";
-import { isReachedAsAdvertised } from "../../base/revisions/separate-stores.js";
+import { isReachedAsAdvertised, mismatchTexts, type StoreMatch } from "../../base/revisions/separate-stores.js";
 import type { CallOptions } from "../calls/options.js";
 import { clusterMethods, memberListAs, statusAs } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
@@ -135,7 +135,7 @@ export class MemberSync {
 
   /**
    * Replaces the endpoints with the client URLs of all started voting members. Rejects without changing anything if every URL is
-   * unreachable or belongs to another cluster. Behind a tunnel or a load balancer, uses only URLs that are proven to lead to the same store.
+   * unreachable or belongs to another cluster. Leaves out the URLs that may lead to another store with the same IDs.
    */
   async sync(options: CallOptions = {}): Promise<void> {
     const { endpoints, settings } = this.calls.context;
@@ -147,10 +147,13 @@ export class MemberSync {
     const current = endpoints.names();
     if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
     const isChosen = (url: string): boolean => current.some((name) => withoutScheme(name) === withoutScheme(url));
-    const needsProof = (url: string): boolean => !isChosen(url) && !isReachedAsAdvertised(list, isChosen);
-    const failures = await Promise.all(urls.map((url) => this.findProblem(url, needsProof(url))));
+    const fallback = isReachedAsAdvertised(list, isChosen) ? "same" : "unknown";
+    const tried = await Promise.all(urls.map((url) => this.tried(url, isChosen(url), fallback)));
+    const failures = tried.map(
+      ({ match, failure }) => failure ?? (match === "same" ? undefined : new Error(mismatchTexts[match])),
+    );
     if (failures.every((failure) => failure !== undefined)) throw unreachableError(urls, failures);
-    const usable = urls.filter((url, at) => failures[at] === undefined || !needsProof(url));
+    const usable = urls.filter((_, at) => tried[at]?.match === "same");
     if (!this.calls.context.closing.aborted) endpoints.replace(usable);
   }
 
@@ -159,22 +162,23 @@ export class MemberSync {
     await this.running;
   }
 
-  /** Probes a URL, and returns the reason if it is unusable. */
-  private async findProblem(url: string, needsProof: boolean): Promise<Error | undefined> {
+  /** Probes a URL, and compares its store with the client's. `fallback` is the result if they cannot be compared. */
+  private async tried(
+    url: string,
+    isChosen: boolean,
+    fallback: StoreMatch,
+  ): Promise<{ match: StoreMatch; failure?: Error }> {
     const { endpoints, statusProbe, storeCheck } = this.calls.context;
     const known = endpoints.all().find(({ name }) => name === url);
     const endpoint = known ?? endpoints.probe(url);
     try {
       const { status, failure } = await statusProbe.probe(endpoint);
       const problem = endpoints.wrongClusterError(endpoint);
-      if (problem !== undefined || (status === undefined && !endpoint.verified)) return problem ?? toError(failure);
-      if (!needsProof) return undefined;
+      if (problem !== undefined || (status === undefined && !endpoint.verified))
+        return { match: isChosen ? "same" : fallback, failure: problem ?? toError(failure) };
       const own = endpoints.pick({ target: "any", leader: undefined, avoid: undefined, policy: "same" });
-      const match = own && (await storeCheck.match(own, endpoint));
-      if (match === "same") return undefined;
-      return new Error(
-        match === "other" ? "it leads to another store" : "cannot confirm that it leads to the same store",
-      );
+      const match = isChosen || own === undefined ? "same" : await storeCheck.match(own, endpoint);
+      return { match: match === "unknown" ? fallback : match };
     } finally {
       if (known === undefined) endpoint.close();
     }

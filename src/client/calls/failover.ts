@@ -201,6 +201,8 @@ export class Attempts {
   async prepare(endpoint: Endpoint, channel: Channel): Promise<{ connection: Connection; wire: WireCall }> {
     this.count++;
     this.inFlight = false;
+    const { moves } = this.#context;
+    if (this.followsMoves && moves.isOverdue(this.method)) await this.waitFor(moves.pollNow());
     if (this.needsLook(endpoint)) await this.refuseUnlessCurrent(endpoint);
     const connection = endpoint.connection(channel);
     if (!connection.isReady()) await this.connect(endpoint, channel);
@@ -272,7 +274,8 @@ export class Attempts {
     const { endpoints, moves } = this.#context;
     const finding = (await this.scope.within(moves.look()))?.get(endpoint) ?? "unknown";
     this.checkBounds();
-    if (finding === "foreign") throw new ForeignClusterError(endpoint, endpoints.clusterId, false, true);
+    const isFinal = finding === "foreign" && endpoints.all().every((one) => endpoints.isForeign(one));
+    if (isFinal) throw new ForeignClusterError(endpoint, endpoints.clusterId, false, true);
     if (finding === "moved" || (finding === "unknown" && moves.hasMoved))
       throw new TransportError(movedMessage, { grpcStatus: Code.UNAVAILABLE, sent: false });
     if (endpoints.isForeign(endpoint)) throw new ForeignClusterError(endpoint, endpoints.clusterId, false);

@@ -6,7 +6,7 @@ import { AlarmRequest } from "../../../proto/gen/etcd/rpc.js";
 import { fenceNoticeId, isFence, isMoved, successorLeaseId } from "../../../proto/status.js";
 import { sleep } from "../../base/async/abort.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
-import { TransportError } from "../transport/transport.js";
+import { type MethodFacts, TransportError } from "../transport/transport.js";
 import { isRefusal } from "./retry.js";
 import { leaseMethods, maintenanceMethods } from "./rpc-table.js";
 import { type SamplerParts, StoreSampler } from "./separate-stores-probes.js";
@@ -44,7 +44,8 @@ export class MoveFollower {
   private looking: Promise<ReadonlyMap<Endpoint, Finding>> | undefined;
   private lookedAtMs = Number.NEGATIVE_INFINITY;
   private timer: NodeJS.Timeout | undefined;
-  private polling: Promise<void> | undefined;
+  private polling: Promise<"done" | "rejected"> | undefined;
+  private polledAtMs: number | undefined;
 
   constructor(parts: Parts) {
     this.parts = parts;
@@ -61,7 +62,19 @@ export class MoveFollower {
   /** A fenced etcd goes on serving reads and renewals, and its watches are silent. A client that is in use therefore polls for the fence. */
   pollSoon(delayMs: number = pollMs.open): void {
     if (this.timer !== undefined || !this.parts.settings.followMoves || this.parts.closing.aborted) return;
-    this.timer = setTimeout(() => void (this.polling = this.poll()), delayMs).unref();
+    this.polledAtMs ??= performance.now();
+    this.timer = setTimeout(() => void this.poll(), delayMs).unref();
+  }
+
+  /** Whether a read must wait for {@link pollNow}, because the cluster may have moved while the client was idle. */
+  isOverdue({ kind, path, leader }: MethodFacts): boolean {
+    const isIdle = performance.now() - (this.polledAtMs ?? Infinity) > 2 * pollMs.open;
+    return isIdle && kind === "read" && leader !== "irrelevant" && path.startsWith("/etcdserverpb.KV/");
+  }
+
+  /** Polls a second time if the token had expired. */
+  async pollNow(): Promise<void> {
+    if ((await this.poll()) === "rejected") await this.poll();
   }
 
   /** Resolves when no request is in flight. */
@@ -70,7 +83,11 @@ export class MoveFollower {
     await Promise.all([this.polling, this.looking]);
   }
 
-  private async poll(): Promise<void> {
+  private poll(): Promise<"done" | "rejected"> {
+    return (this.polling ??= this.pollOnce().finally(() => (this.polling = undefined)));
+  }
+
+  private async pollOnce(): Promise<"done" | "rejected"> {
     const { endpoints } = this.parts;
     const own = endpoints.all().filter((one) => !endpoints.isForeign(one) && one.failure === undefined && !one.learner);
     const endpoint = own.find(({ hasStreams }) => hasStreams) ?? own[0];
@@ -80,10 +97,12 @@ export class MoveFollower {
         ? this.hasMoved || endpoints.hasForeign
         : !(notice instanceof TransportError) && (notice.grantedTTL > 0n || !this.isOwn(notice.header?.clusterId));
     if (isSuspect) await this.look();
-    this.timer = undefined;
+    clearTimeout(this.timer);
+    [this.timer, this.polledAtMs] = [undefined, performance.now()];
     const isRejected = notice instanceof TransportError && isRefusal(notice);
     if (isRejected || endpoints.all().some(({ hasStreams }) => hasStreams))
       this.pollSoon(pollMs[isRejected ? "rejected" : this.hasMoved ? "fenced" : "open"]);
+    return isRejected ? "rejected" : "done";
   }
 
   private async examineAll(): Promise<ReadonlyMap<Endpoint, Finding>> {
@@ -137,6 +156,8 @@ export class MoveFollower {
     credentials.drop(credentials.current);
     leader.reset();
     for (const one of endpoints.all()) {
+      // The address may have been switched since the old cluster last responded there.
+      if (one.clusterId === before) one.clusterId = undefined;
       one.forgetMembers();
       one.disconnect("streams");
     }

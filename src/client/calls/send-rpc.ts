@@ -239,7 +239,7 @@ export class Calls {
     const hasPlainOptions =
       signal === undefined && sendWhile === undefined && typeof target === "string" && timeoutMs > 0;
     if (!hasPlainOptions || context.closing.aborted || !context.storeCheck.isClear) return undefined;
-    if (context.moves.hasMoved) return undefined;
+    if (context.moves.hasMoved || context.moves.isOverdue(facts)) return undefined;
     if (context.credentials.usesTokens && this.deadlineMs(facts, options) === undefined) return undefined;
     if (context.pendingDiscovery(target, facts) !== undefined) return undefined;
     if (context.leaderSearch(target, facts) !== undefined) return undefined;

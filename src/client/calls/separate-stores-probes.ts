@@ -94,20 +94,24 @@ export class StoreSampler {
     const send = () => this.send(endpoint, method, request, comparison);
     const result = await send();
     const isRejected = result instanceof TransportError && result.sent && tokenFailures.has(result.grpcStatus);
-    return isRejected && !comparison.tried.has(endpoint) && (await this.logIn(endpoint, comparison)) ? send() : result;
+    const login = isRejected && !comparison.tried.has(endpoint) && (await this.logIn(endpoint, comparison));
+    if (login !== true) return login === false ? result : login;
+    const repeated = await send();
+    // An etcd member rejects a new token until it has applied the login.
+    return repeated instanceof TransportError && repeated.grpcStatus === Code.UNAUTHENTICATED ? undefined : repeated;
   }
 
-  /** Returns false if there is no password or the endpoint rejects it. */
-  private async logIn(endpoint: Endpoint, comparison: Comparison): Promise<boolean> {
+  /** Returns false if there is no password, and otherwise true or the failure, as {@link request} does. */
+  private async logIn(endpoint: Endpoint, comparison: Comparison): Promise<boolean | TransportError | undefined> {
     const { auth, clock } = this.parts.settings;
     const login = auth === undefined || "username" in auth ? auth : loginForToken(auth.token);
     if (login === undefined) return false;
     comparison.tried.add(endpoint);
     comparison.untilMs = clock.now() + loginMsMax;
     const password = await this.resolvePassword(login);
-    if (password === undefined) return false;
+    if (password === undefined) return undefined;
     const result = await this.send(endpoint, authMethods.authenticate, { name: login.username, password }, comparison);
-    if (result === undefined || result instanceof TransportError) return false;
+    if (result === undefined || result instanceof TransportError) return result;
     this.tokens.set(endpoint, result.token);
     this.hasLoggedIn = true;
     return true;

@@ -2,6 +2,7 @@
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
+import { successorLeaseId } from "../../../proto/status.js";
 import { createClient } from "../../../src/client/index.js";
 import { Background } from "../../interop/session.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
@@ -245,7 +246,9 @@ describe("a cutover", () => {
     expect((await ended(moving.mirror())).stdout).toContain("The source has moved at revision 2");
     await client.compact(3n);
     expect(await moving.refusal()).toContain("was cut over, and stays fenced at revision 2");
-    expect([await acceptsWrites(moving.source), await client.leases.list()]).toEqual([false, [id]]);
+    const [from, to] = await Promise.all([moving.source.client.ready(), client.ready()]);
+    const leases = new Set([id, successorLeaseId(from.clusterId, to.clusterId)]);
+    expect([await acceptsWrites(moving.source), new Set(await client.leases.list())]).toEqual([false, leases]);
     expect((await ended(moving.litectl(["doctor"]))).stdout).toContain("Do not disarm the alarm");
     expect((await moving.succeed(["alarm", "list"])).stderr).toContain("its data has moved to another cluster");
     expect((await ended(moving.litectl(["alarm", "disarm"]))).stderr).toContain("pass --lift-fence");

@@ -128,6 +128,20 @@ it("stops reading from a fenced etcd without a write, and follows to endpoints t
   await expect.poll(() => stale?.value, soon).toEqual({ colour: "green" });
 });
 
+it("reads nothing stale from a fenced etcd after a pause", async () => {
+  await using moving = await Moving.start("etcd", "litecd", ({ client }) => client.put("colour", "blue"));
+  const forwarder = await moving.forwarder();
+  await using idle = createClient({ endpoints: forwarder.endpoint });
+  await idle.get("colour");
+  const replied = forwarder.repliedBytes;
+  await expect.poll(() => forwarder.repliedBytes, soon).toBeGreaterThan(replied);
+  // The client's last poll is over, and counts as outdated after twice the interval.
+  await Promise.all([moving.cutOver(), sleep(4500)]);
+  forwarder.forwardTo(moving.destination.address);
+  await moving.destination.client.put("colour", "green");
+  expect(await idle.get("colour")).toMatchObject({ value: "green" });
+});
+
 it("fails in every part if the address leads to a copy whose cutover is not complete", async () => {
   await using moving = await Moving.start("litecd", "litecd", ({ client }) => client.put("c/colour", "blue"));
   const forwarder = await moving.forwarder();

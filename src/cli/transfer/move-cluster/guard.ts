@@ -28,6 +28,8 @@ interface OldLease {
   expiry?: { readonly atMs: number; readonly term: bigint; readonly extensions: number };
   /** Whether a client has renewed the lease since the cutover, and it has not run out since. */
   isRenewed: boolean;
+  /** The expiry when the copy was found to have ended. */
+  uncopiedExpiryMs?: number;
 }
 
 export class Guard {
@@ -165,7 +167,10 @@ export class Guard {
       // A member that is not the leader yet reports a TTL of centuries.
       if (header?.clusterId !== clusterId || TTL > grantedTTL + 3_600n) return;
       observe(lease, { ttlMs: Number(TTL) * 1_000, term: header.raftTerm, askedMs });
-      if (!(await this.mirror.leases.keep(ID, lease.isAlive)) && lease.isRenewed)
+      if (await this.mirror.leases.keep(ID, lease.isAlive)) return;
+      // A client that has been switched may have revoked the copy itself, and then renews the original no more.
+      const expiresMs = lease.expiry?.atMs ?? 0;
+      if (lease.isRenewed && expiresMs > (lease.uncopiedExpiryMs ??= expiresMs))
         await this.fail(
           `a client renews lease ${hexId(ID)} at the old cluster, but its copy has ended, so its locks may have two holders: stop that client or the old cluster`,
         );
