@@ -12,7 +12,13 @@ import {
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/async/abort.js";
 import { abortError } from "../base/async/cancellation.js";
-import { proveSeparate, separateStoresMessage } from "../base/revisions/separate-stores.js";
+import {
+  isReachedAsAdvertised,
+  matchStore,
+  mismatchTexts,
+  proveSeparate,
+  separateStoresMessage,
+} from "../base/revisions/separate-stores.js";
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import {
@@ -51,6 +57,8 @@ export interface ForwardOptions {
  * than a leader election takes.
  */
 const unhealthyMsMax = 3_000;
+/** How long an advertised endpoint stays refused before it is compared again. */
+const refusedMs = 10_000;
 /** Maximum wait for a usable member. */
 const waitMs = 5_000;
 /** Maximum wait of a login that requires a leader. Without a wait, etcd's Go client would retry 40 times a second. */
@@ -73,6 +81,8 @@ export class Members {
   /** When the last outage ended. An outage is a period in which no member is reachable. */
   private outageEndedMs = 0;
   private all: Member[];
+  /** The advertised endpoints that are being compared with the cluster, or were refused recently. */
+  private readonly candidates = new Set<string>();
   private selected: Member | undefined;
   /** The last time that the selected member or its state changed. */
   private selectionChangedMs = performance.now();
@@ -318,7 +328,7 @@ export class Members {
       if (member.state !== "healthy" || member.id === undefined)
         this.reportSeparateStores(member, list.header?.memberId);
       this.setState(member, "healthy");
-      this.sync(list);
+      this.sync(member, list);
     } catch (error) {
       if (!signal.aborted) this.setState(member, stateFromProbeError(error), error, occasion);
     }
@@ -376,12 +386,12 @@ export class Members {
    * - The endpoint was configured at startup, and the member list is unusable: none of its endpoints is healthy, or one leads back to this
    *   proxy.
    */
-  private sync({ members }: MemberListResponse): void {
+  private sync(from: Member, list: MemberListResponse): void {
     const { endpoints, syncMs, settings, logger } = this.options;
     if (syncMs === 0 || performance.now() - this.syncedMs < syncMs) return;
     this.syncedMs = performance.now();
     const listed = new Set(
-      members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
+      list.members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
     );
     const known = this.all.filter(({ endpoint }) => listed.has(endpoint));
     const isUsable = known.some(({ state }) => state === "healthy") && !known.some(({ isLooping }) => isLooping);
@@ -390,6 +400,7 @@ export class Members {
         listed.delete(endpoint) || state === "healthy" || (!isUsable && endpoints.includes(endpoint)),
     );
     const added = [...listed].flatMap((endpoint) => {
+      if (this.candidates.has(endpoint)) return [];
       try {
         return [new Member(endpoint, settings)];
       } catch (error) {
@@ -398,8 +409,31 @@ export class Members {
       }
     });
     for (const member of this.all) if (!retained.includes(member)) member.close();
-    this.all = [...retained, ...added];
-    for (const member of added) void this.keepProbing(member);
+    this.all = retained;
+    const isTrusted = isReachedAsAdvertised(list, (url) => [from.endpoint, `http://${from.endpoint}`].includes(url));
+    for (const member of added) void this.addIfSameStore(from, member, isTrusted);
+  }
+
+  /** Behind a tunnel, an advertised address may lead to another store with the same IDs. */
+  private async addIfSameStore(from: Member, member: Member, isTrusted: boolean): Promise<void> {
+    const { endpoint } = member;
+    const { signal } = this.closing;
+    const unlink = onAbort(signal, () => member.close());
+    this.candidates.add(endpoint);
+    // This request only connects. If it fails, so does the comparison.
+    await member.list({ metadata: viaThisProxy, signal }).catch(() => undefined);
+    const match = await matchStore({ ...from.storeCalls(), advanceLog: () => from.advanceLog() }, member.storeCalls());
+    unlink();
+    if (signal.aborted) return;
+    if (match === "same" || (match === "unknown" && isTrusted)) {
+      this.all.push(member);
+      void this.keepProbing(member);
+    } else {
+      member.close();
+      this.options.logger.warn("an advertised endpoint is not used", { endpoint, reason: mismatchTexts[match] });
+      await sleep(refusedMs, signal);
+    }
+    this.candidates.delete(endpoint);
   }
 }
 

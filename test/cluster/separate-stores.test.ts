@@ -70,6 +70,11 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     const named = expect.stringContaining("another store with the same IDs");
     expect(await at("defrag", "--cluster")).toEqual({ failed: true, output: named });
     expect((await at("doctor")).output).toEqual(named);
+    await using proxy = await ProxyProcess.start("grpc-proxy", [
+      `--endpoints=${wanted.endpoint}`,
+      "--endpoints-auto-sync-interval=1ms",
+    ]);
+    await expect.poll(() => proxy.log).toEqual(named);
   });
 
   it("are told from members of one store that a tunnel hides, also under an alarm", async () => {
