@@ -5,12 +5,14 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { status as errors, guardLockId } from "../../../proto/status.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { findHotspots, type Hotspots } from "../keys/hotspots.js";
 import { everything } from "../keys/readable-keys.js";
 import { openUsage } from "../keys/usage.js";
+import { storeCallMsMax } from "../members/advertised-urls.js";
 import { ownCertificate } from "../members/certificates.js";
 import { fetchMemberClients } from "../members/cluster-clients.js";
 import { isPaused } from "../members/disk-shortage.js";
@@ -49,7 +51,19 @@ const clientsMax = 40;
 
 /** Collects the facts. Each request is limited to `--command-timeout`. Throws OperationError if no endpoint returns the member list. */
 export async function gather(cluster: ConnectedCluster): Promise<Facts> {
-  const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
+  let earlier: Promise<BackupState | undefined> | undefined;
+  const readBackup = async (): Promise<BackupState | undefined> =>
+    (await responseOrUndefined(cluster.client.raw.backup.backupStatus({}, { timeoutMs: storeCallMsMax })))?.state;
+  const beforeEntries = () => (earlier ??= readBackup());
+  const facts = await gatherWith({ cluster, timeoutMs: cluster.deadline().timeoutMs, beforeEntries });
+  // The comparison of advertised addresses adds log entries. They are backed up too, and would hide the age of the last real write.
+  const [before, backup] = [await earlier, facts.backup && knownValue(facts.backup)];
+  if (backup === undefined || before?.safeRevision !== backup.state.safeRevision) return facts;
+  return { ...facts, backup: known({ ...backup, state: { ...backup.state, safeTimeMs: before.safeTimeMs } }) };
+}
+
+async function gatherWith(probe: Probe): Promise<Facts> {
+  const { cluster } = probe;
   const surveying = surveyMembers(probe);
   const [survey, separateStores] = await Promise.all([
     surveying,

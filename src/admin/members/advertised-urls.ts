@@ -22,10 +22,12 @@ export async function matchAdvertised(
   cluster: Pick<ConnectedCluster, "client" | "endpoints" | "at" | "web">,
   list: MemberListResponse,
   url: string,
+  beforeEntries?: () => Promise<unknown>,
 ): Promise<StoreMatch> {
   const { endpoints } = cluster;
   const isChosen = (one: string): boolean => endpoints.some((own) => cluster.web(own).url === cluster.web(one).url);
   if (isChosen(url)) return "same";
+  await beforeEntries?.();
   const match = await compareOnce(cluster, url);
   return match === "unknown" && isReachedAsAdvertised(list, isChosen) ? "same" : match;
 }

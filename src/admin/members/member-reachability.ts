@@ -82,6 +82,8 @@ export interface Probe {
   readonly timeoutMs: number;
   /** The user's current permissions, if known. A probe that is repeated then sends no requests that would be denied. */
   readonly grants?: (() => Grants) | undefined;
+  /** Awaited before the survey adds entries to the Raft log. */
+  readonly beforeEntries?: () => Promise<unknown>;
 }
 
 /**
@@ -240,7 +242,9 @@ async function surveyMember(
   const urlStatuses = await Promise.all(
     member.clientURLs.map(async (url) => {
       const status = await statusAt(probe, url, member.ID);
-      const match = isReachable(status) ? await matchAdvertised(probe.cluster, response, url) : "unknown";
+      const match = isReachable(status)
+        ? await matchAdvertised(probe.cluster, response, url, probe.beforeEntries)
+        : "unknown";
       if (match === "same") return { url, status, isUnproven: false };
       // A member without a leader cannot be compared, but neither can it pass for a quorum or accept a test write.
       const isHarmless = match === "unknown" && (knownValue(status)?.leader ?? 0n) === 0n;
