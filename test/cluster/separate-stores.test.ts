@@ -77,7 +77,7 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     await expect.poll(() => proxy.log).toEqual(named);
   });
 
-  it("are told from members of one store that a tunnel hides, also under an alarm", async () => {
+  it("differ from members of one store behind a tunnel, also under an alarm", async () => {
     cluster = await Cluster.start({ program, size: 2, flags: [...flags, ...quickTicks] });
     await using tunnel = await startTcpProxy(alias(cluster.member(1)));
     await using client = createClient({ endpoints: tunnel.endpoint });

@@ -1,4 +1,4 @@
-/** Decides whether a URL from the member list leads to the cluster that the user chose. Every use of such a URL asks here first. */
+/** Decides whether a URL from the member list leads to the cluster that the user chose. */
 import type { MemberListResponse } from "../../../proto/gen/etcd/rpc.js";
 import {
   isReachedAsAdvertised,

@@ -281,7 +281,7 @@ export class Attempts {
     if (endpoints.isForeign(endpoint)) throw new ForeignClusterError(endpoint, endpoints.clusterId, false);
   }
 
-  /** Lists the alarms to tell a fence from a real alarm. */
+  /** Lists the alarms to distinguish a fence from a real alarm. */
   private async classifyFence(endpoint: Endpoint, failure: FailureClassification): Promise<FailureClassification> {
     const { moves } = this.#context;
     const finding = (await this.scope.within(moves.look()))?.get(endpoint) ?? "unknown";

@@ -472,7 +472,7 @@ export class Endpoint {
     return this.busy.streams > 0;
   }
 
-  /** Closes a connection, so that its next use follows the address anew. Resumable streams reopen, and other calls in flight fail. */
+  /** Closes a connection, so that its next use resolves the address again. Resumable streams reopen, and other calls in flight fail. */
   disconnect(channel: Channel): void {
     const connection = this.#connections.get(channel);
     if (channel === "streams") for (const stream of this.resumableStreams) stream.cancel();
