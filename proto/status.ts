@@ -212,12 +212,19 @@ const [fenceTag, movedTag] = [0xfe9ce000n, 0xfe9ce001n];
 export const liftingId = 0xfe9ce002_00000000n;
 
 /** A move keeps its locks and records as leases with reserved IDs, because a lease needs no revision, and any user can look it up. */
-const [leaseTag, successorTag] = [0x7e9ce000n, 0x7e9ce001n];
+const [leaseTag, successorTag, guardedTag] = [0x7e9ce000n, 0x7e9ce001n, 0x7e9ce002n];
 /** The leases that a mirror and a guard hold at the new cluster. */
 export const mirrorLockId: bigint = (leaseTag << 32n) | 1n;
 export const guardLockId: bigint = (leaseTag << 32n) | 2n;
 /** Exists at an etcd from just before its fence. Clients poll this lease, because etcd lists alarms through its log. */
 export const fenceNoticeId: bigint = (leaseTag << 32n) | 3n;
+/** The notice precedes the fence by this time, so a client that has not found it may trust its reads for as long. */
+export const fenceNoticeMs = 1_000;
+
+/** A guard holds this lease for a copied lease that it keeps alive, so that `doctor` can name the copy. */
+export function guardedLeaseId(copy: bigint): bigint {
+  return (guardedTag << 32n) | (BigInt.asUintN(64, copy) % 0xffff_fffbn);
+}
 
 /** The lease that exists at the cluster `to` once the cutover from the cluster `from` is complete. A copy of it proves nothing elsewhere. */
 export function successorLeaseId(from: bigint, to: bigint): bigint {
@@ -225,7 +232,7 @@ export function successorLeaseId(from: bigint, to: bigint): bigint {
 }
 
 export function isMoveLease(id: bigint): boolean {
-  return id >> 32n === leaseTag || id >> 32n === successorTag;
+  return [leaseTag, successorTag, guardedTag].includes(id >> 32n);
 }
 
 /** A second alarm, raised once the clusters have been found equal. It identifies the new cluster, and no cutover ever lifts it. */

@@ -1,6 +1,6 @@
 /** One member behind a proxy: its state, its probe connection and its pool of connections for calls. */
 import type { MemberListResponse } from "../../proto/gen/etcd/rpc.js";
-import type { StoreCalls } from "../base/revisions/separate-stores.js";
+import { emptyEntry, type StoreCalls } from "../base/revisions/separate-stores.js";
 import { clusterMethods, leaseMethods, maintenanceMethods } from "../client/calls/rpc-table.js";
 import { connectGrpc } from "../client/transport/grpc.js";
 import type { Connection, ConnectionSettings } from "../client/transport/transport.js";
@@ -94,10 +94,9 @@ export class Member {
     };
   }
 
-  /** No lease has ID 0, so this request adds an entry to the Raft log, and fails without changing any data. */
   advanceLog(): Promise<unknown> {
     const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
-    return this.probing.unary(leaseMethods.leaseRevoke, { ID: 0n }, wire).catch(() => undefined);
+    return this.probing.unary(leaseMethods.leaseRevoke, emptyEntry, wire).catch(() => undefined);
   }
 
   close(): void {

@@ -12,13 +12,7 @@ import {
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/async/abort.js";
 import { abortError } from "../base/async/cancellation.js";
-import {
-  isReachedAsAdvertised,
-  matchStore,
-  mismatchTexts,
-  proveSeparate,
-  separateStoresMessage,
-} from "../base/revisions/separate-stores.js";
+import { matchStore, mismatchTexts, proveSeparate, separateStoresMessage } from "../base/revisions/separate-stores.js";
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import {
@@ -410,12 +404,11 @@ export class Members {
     });
     for (const member of this.all) if (!retained.includes(member)) member.close();
     this.all = retained;
-    const isTrusted = isReachedAsAdvertised(list, (url) => [from.endpoint, `http://${from.endpoint}`].includes(url));
-    for (const member of added) void this.addIfSameStore(from, member, isTrusted);
+    for (const member of added) void this.addIfSameStore(from, member);
   }
 
   /** Behind a tunnel, an advertised address may lead to another store with the same IDs. */
-  private async addIfSameStore(from: Member, member: Member, isTrusted: boolean): Promise<void> {
+  private async addIfSameStore(from: Member, member: Member): Promise<void> {
     const { endpoint } = member;
     const { signal } = this.closing;
     const unlink = onAbort(signal, () => member.close());
@@ -425,7 +418,7 @@ export class Members {
     const match = await matchStore({ ...from.storeCalls(), advanceLog: () => from.advanceLog() }, member.storeCalls());
     unlink();
     if (signal.aborted) return;
-    if (match === "same" || (match === "unknown" && isTrusted)) {
+    if (match === "same") {
       this.all.push(member);
       void this.keepProbing(member);
     } else {

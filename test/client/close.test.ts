@@ -1,4 +1,5 @@
 /** Closing, returning early or aborting takes effect immediately and leaks nothing, even if no server responds. */
+
 import { afterEach, describe, expect, it } from "vitest";
 import { LeaseGrantResponse, StatusResponse } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
@@ -11,6 +12,7 @@ import {
   TransportError,
   type WireCall,
 } from "../../src/client/index.js";
+import { isFenceLookup } from "../support/clients/fence-lookup.js";
 import { StoreTransport } from "../support/clients/store-transport.js";
 import { WatchTransport } from "../support/clients/watch-transport.js";
 
@@ -38,8 +40,8 @@ class UnresponsiveTransport implements Transport {
     return {
       isReady: () => true,
       ready: () => Promise.resolve(),
-      unary: (_method, _request, call) => {
-        this.calls.push(call);
+      unary: (_method, request, call) => {
+        if (!isFenceLookup(request)) this.calls.push(call);
         return new Promise((_resolve, reject) => {
           call.signal?.addEventListener("abort", () => reject(cancelled()), { once: true });
         });

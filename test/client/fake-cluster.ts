@@ -1,5 +1,7 @@
 /** A transport that simulates a cluster. Tests configure each member's behaviour, and the members record the calls that they receive. */
+
 import {
+  LeaseTimeToLiveResponse,
   MemberListResponse,
   PutResponse,
   RangeResponse,
@@ -9,6 +11,7 @@ import {
 import { Code } from "../../proto/status.js";
 import type { Connection, ConnectionSettings, Duplex, Method, Transport } from "../../src/client/index.js";
 import { TransportError } from "../../src/client/transport/transport.js";
+import { isFenceLookup } from "../support/clients/fence-lookup.js";
 
 export interface FakeMember {
   memberId: bigint;
@@ -38,6 +41,7 @@ export class FakeCluster implements Transport {
   /** The members that MemberList returns. */
   memberList: MemberListResponse["members"] = [];
   readonly closed: string[] = [];
+  private readonly leases = new Set<bigint | undefined>();
   private readonly connections: { readonly endpoint: string; readonly settings: ConnectionSettings }[] = [];
 
   constructor(names: readonly string[]) {
@@ -100,7 +104,8 @@ export class FakeCluster implements Transport {
     };
   }
 
-  private async respond<Req, Res>(endpoint: string, method: Method<Req, Res>, _request: Req): Promise<Res> {
+  private async respond<Req, Res>(endpoint: string, method: Method<Req, Res>, request: Req): Promise<Res> {
+    if (isFenceLookup(request)) return method.decode(Buffer.alloc(0));
     const member = this.member(endpoint);
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
     if (name === "Status") member.statusCount++;
@@ -112,10 +117,12 @@ export class FakeCluster implements Transport {
       throw new TransportError("Deadline exceeded", { grpcStatus: Code.DEADLINE_EXCEEDED, sent: true });
     const failure = name === "Status" ? undefined : member.failures.shift();
     if (failure !== undefined) throw failure;
-    return method.decode(this.encoded(name, member));
+    const { ID } = request as { ID?: bigint };
+    if (name === "LeaseGrant") this.leases.add(ID);
+    return method.decode(this.encoded(name, member, this.leases.has(ID) ? 5n : 0n));
   }
 
-  private encoded(name: string, member: FakeMember): Uint8Array {
+  private encoded(name: string, member: FakeMember, grantedTTL: bigint): Uint8Array {
     const header = this.header(member);
     switch (name) {
       case "Status": {
@@ -125,6 +132,8 @@ export class FakeCluster implements Transport {
       }
       case "MemberList":
         return MemberListResponse.encode({ header, members: this.memberList }).finish();
+      case "LeaseTimeToLive":
+        return LeaseTimeToLiveResponse.encode(LeaseTimeToLiveResponse.fromPartial({ header, grantedTTL })).finish();
       case "Range":
         return RangeResponse.encode(RangeResponse.fromPartial({ header })).finish();
     }

@@ -1,6 +1,6 @@
 /** The SDK, the CLI and doctor must detect endpoints that are separate stores with the same cluster ID, without false positives. */
 import { execFile } from "node:child_process";
-import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { cp, mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, it, onTestFinished, vi } from "vitest";
@@ -75,6 +75,40 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
       "--endpoints-auto-sync-interval=1ms",
     ]);
     await expect.poll(() => proxy.log).toEqual(named);
+  });
+
+  it("are not mixed up behind a tunnel on an advertised port, also without a quorum", async () => {
+    cluster = await Cluster.create({ program, size: 2, flags: [...flags, ...quickTicks] });
+    const twin = await Cluster.create({ program, size: 1, flags: [...flags, ...quickTicks] });
+    onTestFinished(() => twin.dispose());
+    const [wanted, lost, other] = [cluster.member(1), cluster.member(2), twin.member(1)];
+    await using advertised = await startTcpProxy(alias(lost));
+    const second = [`--advertise-client-urls=${advertised.endpoint}`];
+    await Promise.all([wanted.start(), lost.start(second)]);
+    await lost.stop();
+    // The twin has the IDs of the lost member, and a quorum of its own.
+    await cp(join(lost.directory, "data"), join(other.directory, "data"), { recursive: true });
+    await other.start(["--name=m2", "--force-new-cluster", ...second]);
+    advertised.forwardTo(alias(other));
+    const put = await run([wanted.endpoint], "put", "name", "wrong", "--member=m2", "--command-timeout=1s");
+    expect(put).toEqual({ failed: true, output: expect.stringContaining("pass the member's own address") });
+    expect(await run([other.endpoint], "get", "name")).toEqual({ failed: false, output: "" });
+    await using tunnel = await startTcpProxy(alias(wanted));
+    expect((await run([tunnel.endpoint], "doctor", "--command-timeout=1s")).output).toContain("nothing confirms");
+  });
+
+  it("differ from members of one store for a user who may not call Status", async () => {
+    cluster = await Cluster.start({ program, size: 2, flags: [...flags, ...quickTicks, "--bcrypt-cost=4"] });
+    await using admin = createClient({ endpoints: cluster.member(1).endpoint });
+    for (const name of ["root", "app"]) await admin.raw.auth.userAdd({ name, password: "pw" });
+    await admin.raw.auth.userGrantRole({ user: "root", role: "root" });
+    await admin.raw.auth.authEnable({});
+    await using client = createClient({
+      endpoints: cluster.member(1).endpoint,
+      auth: { username: "app", password: "pw" },
+    });
+    await client.sync();
+    expect(client.endpoints.toSorted()).toEqual(cluster.members.map(alias).toSorted());
   });
 
   it("differ from members of one store behind a tunnel, also under an alarm", async () => {

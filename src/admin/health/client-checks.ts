@@ -1,5 +1,6 @@
 /** The `doctor` checks that name a client: one that dominates the load, leaks watches or leases, or is at a limit. */
 import { goQuote } from "../../base/go/go-formats.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import { type Client, clientsNotCounted, mergeClients, sortClients } from "../members/cluster-clients.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, findPerMember, found, isResponding, metricOf, noFindings, skipped } from "./check-support.js";
@@ -117,13 +118,14 @@ function accessLogFails({ members }: Facts): Outcome {
   });
 }
 
-function guardRuns({ isGuarded }: Facts): Outcome {
-  if (isGuarded !== true) return noFindings;
+function guardRuns({ guardedLeases }: Facts): Outcome {
+  if (guardedLeases === undefined) return noFindings;
+  const named = guardedLeases.length === 0 ? "" : `, including ${guardedLeases.map(hexId).join(" ")}`;
   return found({
     level: "warning",
-    what: "The guard of a live move keeps the old cluster's leases alive here",
+    what: `The guard of a live move keeps the old cluster's leases alive here${named}`,
     meaning: "Once the old cluster is stopped, the locks and registrations of clients that have died never end.",
-    help: "'litectl make-mirror' lists those leases in its output. Stop the old members for good, and then press Ctrl-C there.",
+    help: "Stop the old members for good, and then end 'litectl make-mirror' with Ctrl-C.",
   });
 }
 

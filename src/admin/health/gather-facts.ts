@@ -6,7 +6,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
-import { status as errors, guardLockId } from "../../../proto/status.js";
+import { status as errors, guardedLeaseId, guardLockId, isMoveLease } from "../../../proto/status.js";
+import { emptyEntry } from "../../base/revisions/separate-stores.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { findHotspots, type Hotspots } from "../keys/hotspots.js";
@@ -78,6 +79,10 @@ async function gatherWith(probe: Probe): Promise<Facts> {
   return await gatherFrom(singleStoreProbe, await surveyMembers(singleStoreProbe), separateStores);
 }
 
+function findGuardedLeases(ids: ReadonlySet<bigint>): readonly bigint[] | undefined {
+  return ids.has(guardLockId) ? [...ids].filter((id) => !isMoveLease(id) && ids.has(guardedLeaseId(id))) : undefined;
+}
+
 function withSingleEndpoint(cluster: ConnectedCluster, endpoint: string, client: EtcdClient): ConnectedCluster {
   return {
     client,
@@ -123,7 +128,7 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     unreachableEndpoints,
     slowLookup: lookups.find(({ slow }) => slow !== undefined)?.slow?.text,
     leases,
-    isGuarded: listed.kind === "known" && listed.value.includes(guardLockId),
+    guardedLeases: findGuardedLeases(new Set(knownValue(listed))),
     writes,
     hotspots:
       callOptions !== undefined && rescraped.some(isShortOfSpace)
@@ -204,7 +209,7 @@ async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string):
   const startedMs = performance.now();
   const passedMs = (): number => performance.now() - startedMs;
   for (let writes = 0; passedMs() < writesMsMin || (writes < 2 && passedMs() < writesMsMax); writes++) {
-    await cluster.client.raw.lease.leaseRevoke({ ID: 0n }, cluster.at(endpoint, { timeoutMs })).catch((error) => {
+    await cluster.client.raw.lease.leaseRevoke(emptyEntry, cluster.at(endpoint, { timeoutMs })).catch((error) => {
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
     });
     await delay(writePauseMs);

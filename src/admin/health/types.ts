@@ -46,8 +46,8 @@ export interface Facts {
   /** Describes a slow DNS lookup of an endpoint on the machine that runs `doctor`. */
   readonly slowLookup?: string | undefined;
   readonly leases: Fetched<number>;
-  /** Whether the guard of a live move holds its lease here. */
-  readonly isGuarded?: boolean;
+  /** The first leases that the guard of a live move keeps alive here. Undefined if no guard runs. */
+  readonly guardedLeases?: readonly bigint[] | undefined;
   /** Whether the test writes succeeded. `doctor` sends no-op writes between two metrics scrapes to measure fsync latency. */
   readonly writes: Fetched<true>;
   /** The prefixes that use the most space, including history. Fetched only if space is low. */

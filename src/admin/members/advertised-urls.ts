@@ -1,13 +1,15 @@
 /** Decides whether a URL from the member list leads to the cluster that the user chose. */
-import type { MemberListResponse } from "../../../proto/gen/etcd/rpc.js";
 import {
-  isReachedAsAdvertised,
+  emptyEntry,
   matchStore,
+  mismatchTexts,
   type StoreCalls,
   type StoreMatch,
 } from "../../base/revisions/separate-stores.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { type Connection, httpTarget } from "../connection/connection.js";
+import { OperationError } from "../operation-error.js";
 
 /** It is short so that a check does not wait long for an endpoint that is down or has no quorum. */
 export const storeCallMsMax = 1_000;
@@ -17,39 +19,60 @@ const unknownMsMax = 10_000;
 type Known = { readonly match: StoreMatch; readonly untilMs: number };
 const matches = new WeakMap<EtcdClient, Map<string, Known>>();
 
-/** `list` is the response of a configured endpoint. A result holds for as long as the client, so it outlasts an outage of that endpoint. */
+/** A result holds for as long as the client, so it outlasts an outage of the configured endpoints. */
 export async function matchAdvertised(
   cluster: Pick<ConnectedCluster, "client" | "endpoints" | "at" | "web">,
-  list: MemberListResponse,
   url: string,
-  beforeEntries?: () => Promise<unknown>,
+  {
+    timeoutMs = storeCallMsMax,
+    beforeEntries,
+  }: { timeoutMs?: number; beforeEntries?: (() => Promise<unknown>) | undefined } = {},
 ): Promise<StoreMatch> {
-  const { endpoints } = cluster;
-  const isChosen = (one: string): boolean => endpoints.some((own) => cluster.web(own).url === cluster.web(one).url);
-  if (isChosen(url)) return "same";
-  await beforeEntries?.();
-  const match = await compareOnce(cluster, url);
-  return match === "unknown" && isReachedAsAdvertised(list, isChosen) ? "same" : match;
-}
-
-async function compareOnce(cluster: Pick<ConnectedCluster, "client" | "at">, url: string): Promise<StoreMatch> {
+  if (isConfigured(cluster, url)) return "same";
   const { client } = cluster;
   const known = matches.get(client) ?? new Map<string, Known>();
   matches.set(client, known);
   const earlier = known.get(url);
   if (earlier !== undefined && performance.now() < earlier.untilMs) return earlier.match;
-  const options = { timeoutMs: storeCallMsMax };
+  await beforeEntries?.();
+  const options = { timeoutMs };
   const match = await matchStore(storeCalls(client, options), storeCalls(client, cluster.at(url, options)));
   known.set(url, { match, untilMs: match === "unknown" ? performance.now() + unknownMsMax : Infinity });
   return match;
+}
+
+/** Throws OperationError. A member that is down or cut off cannot be compared, and passes, unless it responds and `needsProof` is set. */
+export async function refuseOtherStore(
+  cluster: ConnectedCluster,
+  url: string,
+  { needsProof, advice }: { readonly needsProof: boolean; readonly advice: string },
+): Promise<void> {
+  const calls = storeCalls(cluster.client, cluster.at(url, { timeoutMs: storeCallMsMax }));
+  if ((await calls.status()) === undefined) return;
+  const match = await matchAdvertised(cluster, url, needsProof ? cluster.deadline() : {});
+  if (match === "other" || (match === "unknown" && needsProof))
+    throw new OperationError("failed", `a member advertises ${url}, but ${mismatchTexts[match]}: ${advice}`);
+}
+
+export function isConfigured(cluster: Pick<ConnectedCluster, "endpoints" | "web">, url: string): boolean {
+  return cluster.endpoints.some((own) => cluster.web(own).url === cluster.web(url).url);
+}
+
+/** The part of a ConnectedCluster that {@link matchAdvertised} needs, for a client without a session. */
+export function clusterAt(connection: Connection, client: EtcdClient): Parameters<typeof matchAdvertised>[0] {
+  return {
+    client,
+    endpoints: connection.endpoints,
+    at: (endpoint, call) => ({ ...call, target: { endpoint: connection.address(endpoint) } }),
+    web: (endpoint) => httpTarget(connection, endpoint),
+  };
 }
 
 export function storeCalls({ raw }: EtcdClient, options: CallOptions): StoreCalls {
   return {
     status: () => raw.maintenance.status({}, options).catch(ignoreEtcdError),
     memberList: (linearizable) => raw.cluster.memberList({ linearizable }, options).catch(ignoreEtcdError),
-    // No lease has ID 0, so this request adds an entry to the Raft log but changes no data.
-    advanceLog: () => raw.lease.leaseRevoke({ ID: 0n }, options).catch(ignoreEtcdError),
+    advanceLog: () => raw.lease.leaseRevoke(emptyEntry, options).catch(ignoreEtcdError),
   };
 }
 

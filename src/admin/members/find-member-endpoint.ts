@@ -1,21 +1,19 @@
 /** Finds the endpoint of a member by its name or ID. */
 
+import { setTimeout as delay } from "node:timers/promises";
 import { mismatchTexts } from "../../base/revisions/separate-stores.js";
 import { hexId } from "../../base/text/format-numbers.js";
-import type { CallOptions } from "../../client/index.js";
-import { type Connection, createClientFor, httpTarget } from "../connection/connection.js";
+import { type Connection, createClientFor } from "../connection/connection.js";
 import { OperationError } from "../operation-error.js";
-import { matchAdvertised } from "./advertised-urls.js";
+import { clusterAt, matchAdvertised, storeCallMsMax } from "./advertised-urls.js";
 
 /**
  * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws OperationError if
  * there is no such member or it does not respond.
  */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {
-  const { endpoints, address } = connection;
   await using client = createClientFor(connection);
-  const list = await client.raw.cluster.memberList({ linearizable: false }, { timeoutMs });
-  const { members } = list;
+  const { members } = await client.raw.cluster.memberList({ linearizable: false }, { timeoutMs });
   const named = members.filter(({ name, ID }) => name === member || hexId(ID) === member.toLowerCase());
   const [found, second] = named;
   if (found === undefined || second !== undefined) {
@@ -26,23 +24,22 @@ export async function connectionTo(member: string, connection: Connection, timeo
         : "several members have this name; specify the ID";
     throw new OperationError("connection", `member ${JSON.stringify(member)}: ${problem}`);
   }
-  const at = (endpoint: string, call: CallOptions): CallOptions => ({
-    ...call,
-    target: { endpoint: address(endpoint) },
-  });
-  const cluster = { client, endpoints, at, web: (endpoint: string) => httpTarget(connection, endpoint) };
+  const cluster = clusterAt(connection, client);
   let problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
-  // The advertised URLs may be unreachable from this machine, or lead to another store.
-  const attempts = [...new Set([...endpoints, ...found.clientURLs])].map(async (endpoint) => {
-    const { header } = await client.raw.maintenance.status({}, at(endpoint, { timeoutMs }));
+  const attempt = async (endpoint: string): Promise<string> => {
+    const { header } = await client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs }));
     if (header?.memberId !== found.ID) throw new Error("a different member responds at this address");
-    const match = await matchAdvertised(cluster, list, endpoint);
+    const match = await matchAdvertised(cluster, endpoint, { timeoutMs });
     if (match === "same") return endpoint;
     problem = `${member} advertises ${endpoint}, but ${mismatchTexts[match]}: pass the member's own address in --endpoints`;
     throw new Error(problem);
-  });
+  };
+  // The advertised URLs may be unreachable from this machine, or lead to another store, so the configured endpoints get a head start.
+  const configured = Promise.any(connection.endpoints.map(attempt));
+  const headStart = Promise.race([configured.catch(() => undefined), delay(storeCallMsMax, undefined, { ref: false })]);
+  const advertised = headStart.then((endpoint) => endpoint ?? Promise.any(found.clientURLs.map(attempt)));
   try {
-    return { ...connection, endpoints: [await Promise.any(attempts)] };
+    return { ...connection, endpoints: [await Promise.any([configured, advertised])] };
   } catch (error) {
     throw new OperationError("connection", problem, { cause: error });
   }

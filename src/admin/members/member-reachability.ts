@@ -17,7 +17,7 @@ import { type Fetched, known, knownValue, type MemberFacts, type Unknown, unknow
 import type { Grants } from "../keys/readable-keys.js";
 import { OperationError } from "../operation-error.js";
 import { moveMetadata } from "../transfer/fence-calls.js";
-import { matchAdvertised } from "./advertised-urls.js";
+import { isConfigured, matchAdvertised } from "./advertised-urls.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
@@ -239,15 +239,19 @@ async function surveyMember(
   member: Member,
   lists: Promise<readonly EndpointMemberList[]>,
 ): Promise<SurveyedMember> {
+  // If the configured member is cut off from its peers, no proof is possible. Unless there is a sign of a tunnel, they are still diagnosed.
+  const isDirect = response.members.some(
+    ({ ID, clientURLs }) =>
+      ID === response.header?.memberId && clientURLs.some((url) => isConfigured(probe.cluster, url)),
+  );
   const urlStatuses = await Promise.all(
     member.clientURLs.map(async (url) => {
       const status = await statusAt(probe, url, member.ID);
-      const match = isReachable(status)
-        ? await matchAdvertised(probe.cluster, response, url, probe.beforeEntries)
-        : "unknown";
+      const { cluster, beforeEntries } = probe;
+      const match = isReachable(status) ? await matchAdvertised(cluster, url, { beforeEntries }) : "unknown";
       if (match === "same") return { url, status, isUnproven: false };
       // A member without a leader cannot be compared, but neither can it pass for a quorum or accept a test write.
-      const isHarmless = match === "unknown" && (knownValue(status)?.leader ?? 0n) === 0n;
+      const isHarmless = match === "unknown" && (isDirect || (knownValue(status)?.leader ?? 0n) === 0n);
       return { url, status: isHarmless ? status : unknown(mismatchTexts[match]), isUnproven: true };
     }),
   );

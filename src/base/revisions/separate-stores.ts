@@ -35,6 +35,9 @@ interface MemberList {
   readonly members: readonly { readonly ID: bigint; readonly name: string; readonly clientURLs: readonly string[] }[];
 }
 
+/** No lease has ID 0, so a LeaseRevoke with this request adds an entry to the Raft log, but changes no data. */
+export const emptyEntry = { ID: 0n } as const;
+
 /** The RPCs of one endpoint. They resolve with undefined on failure, since a failure proves nothing. */
 export interface StoreCalls {
   status(): Promise<Status | undefined>;
@@ -57,10 +60,11 @@ const rounds = 2;
 export async function proveSeparate(
   pair: readonly [StoreCalls, StoreCalls],
   linearizable: boolean,
+  advances = !linearizable,
 ): Promise<string | undefined> {
   const proof = await sampleRounds(pair, linearizable);
   const { advanceLog } = pair[0];
-  if (proof !== undefined || linearizable || advanceLog === undefined) return proof;
+  if (proof !== undefined || !advances || advanceLog === undefined) return proof;
   // Separate stores can happen to be at the same revision and Raft index. Append a log entry through one endpoint, so that the indexes of
   // separate stores differ.
   await advanceLog();
@@ -94,10 +98,8 @@ export async function matchStore(chosen: StoreCalls, advertised: StoreCalls): Pr
   if (index !== undefined) return "same";
   // The chosen store has committed nothing, so it has lost its quorum, and further calls would only time out.
   if (((await chosen.status())?.raftIndex ?? 0n) <= ours.raftIndex) return "unknown";
-  const pair = [{ ...chosen, advanceLog: undefined }, advertised] as const;
-  return (await proveSeparate(pair, ours.header.memberId !== theirs.header.memberId)) === undefined
-    ? "unknown"
-    : "other";
+  const proof = await proveSeparate([chosen, advertised], ours.header.memberId !== theirs.header.memberId, true);
+  return proof === undefined ? "unknown" : "other";
 }
 
 /** Returns the other endpoint's Raft index, once that lies between two readings of the chosen endpoint, both beyond `before`. */
@@ -115,11 +117,6 @@ async function followEntry(chosen: StoreCalls, other: StoreCalls, before: bigint
     if (low <= between.raftIndex && between.raftIndex <= high.raftIndex) return between.raftIndex;
   }
   return undefined;
-}
-
-/** Whether the member that sent the list advertises the address at which it was reached. If {@link matchStore} has no result, the list is then trusted. */
-export function isReachedAsAdvertised({ header, members }: MemberList, isChosen: (url: string) => boolean): boolean {
-  return members.some(({ ID, clientURLs }) => ID === header?.memberId && clientURLs.some(isChosen));
 }
 
 /** The error message for two endpoints that are proven to be separate stores. */

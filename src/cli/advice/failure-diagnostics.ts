@@ -6,6 +6,7 @@
 import type { Config } from "@oclif/core/config";
 import { type Connection, createClientFor, httpTarget, openConnection } from "../../admin/connection/connection.js";
 import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js";
+import { clusterAt, matchAdvertised } from "../../admin/members/advertised-urls.js";
 import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
 import { diagnoseEndpoint } from "../../admin/members/endpoint-probe.js";
 import { lookUpHost, withLookupTime } from "../../admin/members/host-lookup.js";
@@ -14,7 +15,7 @@ import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-m
 import { memberName } from "../../admin/members/member-name.js";
 import { tryFetch } from "../../admin/members/member-reachability.js";
 import { describeShortage } from "../../base/files/disk-shortage.js";
-import type { RawClient } from "../../client/index.js";
+import type { EtcdClient } from "../../client/index.js";
 import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
 import { resolveSettings } from "../session/resolve-settings.js";
@@ -139,7 +140,7 @@ const anyKey = Uint8Array.of(0);
 
 /** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
 export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
-  return tryQuery(line, async (raw, firstCallMs) => {
+  return tryQuery(line, async ({ raw }, firstCallMs) => {
     // A watch at revision 1 is a cheap way to get the compact revision: the server reports it when it cancels the watch.
     const limit = { signal: AbortSignal.timeout(firstCallMs) };
     for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
@@ -151,7 +152,7 @@ export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
 
 /** Returns the current revision, or undefined if the lookup fails. */
 export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
-  return tryQuery(line, async (raw, firstCallMs) => {
+  return tryQuery(line, async ({ raw }, firstCallMs) => {
     const { header } = await raw.kv.range({ key: anyKey, countOnly: true }, { timeoutMs: firstCallMs });
     return header?.revision;
   });
@@ -168,9 +169,10 @@ export interface FullDisks {
 
 /** Finds the members whose disks are nearly full. Returns undefined if the member list is unavailable. */
 export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> {
-  return tryQuery(line, async (raw, firstCallMs, connection) => {
+  return tryQuery(line, async (client, firstCallMs, connection) => {
+    const { raw } = client;
     const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs: firstCallMs });
-    const reports = await Promise.all(
+    const responses = await Promise.all(
       members.flatMap((member) =>
         member.clientURLs.slice(0, 1).map(async (url) => {
           const target = httpTarget(connection, url);
@@ -183,10 +185,13 @@ export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> 
             ),
             metricsAt(url, target, timeoutMs),
           ]);
-          return { name: memberName({ id: member.ID, name: member.name }), status, metrics };
+          const isOther =
+            status.kind === "known" && (await matchAdvertised(clusterAt(connection, client), url)) === "other";
+          return isOther ? [] : [{ name: memberName({ id: member.ID, name: member.name }), status, metrics }];
         }),
       ),
     );
+    const reports = responses.flat();
     const errors = reports.flatMap(({ status }) => (status.kind === "known" ? status.value.errors : []));
     return {
       lines: reports.flatMap((report) => {
@@ -206,14 +211,14 @@ export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> 
  */
 async function tryQuery<T>(
   line: FailedLine,
-  query: (raw: RawClient, firstCallMs: number, connection: Connection) => Promise<T>,
+  query: (client: EtcdClient, firstCallMs: number, connection: Connection) => Promise<T>,
 ): Promise<T | undefined> {
   if (!line.hasTarget || needsTerminal(line.values)) return undefined;
   try {
     const connection = await openConnection(line.values, line.given);
     await using client = createClientFor(connection);
     const firstCallMs = await withLookupTime(timeoutMs, connection.endpoints.map(connection.address));
-    return await query(client.raw, firstCallMs, connection);
+    return await query(client, firstCallMs, connection);
   } catch {
     return undefined;
   }

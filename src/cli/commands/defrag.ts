@@ -20,7 +20,7 @@ export default class Defrag extends BaseCommand<typeof Defrag> {
 
   protected async execute(): Promise<void> {
     await using session = await this.connect();
-    const endpoints = await chosenEndpoints(session);
+    const endpoints = await chosenEndpoints(session, { needsProof: true });
     const { DefragProgress } = await import("../cluster/defrag-progress.js");
     using progress = await DefragProgress.begin(session, endpoints);
     let isFailed = false;

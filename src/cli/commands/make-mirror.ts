@@ -114,6 +114,10 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     if (values["keep-revisions"]) return await this.keepRevisions(address, values);
     const move = parseKeyMove(values);
     checkFlags(values, move);
+    if (values.until !== "" && this.given.get("leases") === false)
+      throw badArguments(
+        "--until cannot be used with --leases=false, which would make locks and expiring keys permanent",
+      );
     checkEvenPrefixes(move);
     const changes = [{ key: move.prefix, rangeEnd: prefixEnd(move.prefix) }];
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at, changes });

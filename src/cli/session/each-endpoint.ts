@@ -1,13 +1,14 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { badArguments, ExitCode, Failure } from "../failure.js";
+import { badArguments, ExitCode, type Failure } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 /**
- * Returns the configured endpoints. With `--cluster`, returns the client URLs of all members instead. Throws Failure (exit code 1) if
- * the member list is unavailable, or if one of its URLs leads to another store.
+ * Returns the configured endpoints. With `--cluster`, returns the client URLs of all members instead. Fails with exit code 1 if
+ * the member list is unavailable, or if one of its URLs leads to another store. With `needsProof`, so does a URL that responds but cannot
+ * be compared.
  */
-export async function chosenEndpoints(session: Session): Promise<readonly string[]> {
+export async function chosenEndpoints(session: Session, { needsProof = false } = {}): Promise<readonly string[]> {
   if (session.given.get("cluster") !== true) return session.endpoints;
   if (session.given.has("member"))
     throw badArguments("--cluster and --member cannot be set at the same time, choose one");
@@ -19,16 +20,10 @@ export async function chosenEndpoints(session: Session): Promise<readonly string
       });
     });
   const urls = list.members.flatMap((member) => member.clientURLs);
-  const { matchAdvertised } = await import("../../admin/members/advertised-urls.js");
-  // A member that is down or cut off cannot be compared, and these commands exist to report it.
-  const matches = await Promise.all(urls.map((url) => matchAdvertised(session, list, url)));
-  const other = urls[matches.indexOf("other")];
-  if (other === undefined) return urls;
+  const { refuseOtherStore } = await import("../../admin/members/advertised-urls.js");
   const advice = "list the members' own addresses in --endpoints, and omit --cluster";
-  throw new Failure(
-    ExitCode.Error,
-    `a member advertises ${other}, but another store with the same IDs responds there: ${advice}`,
-  );
+  await Promise.all(urls.map((url) => refuseOtherStore(session, url, { needsProof, advice })));
+  return urls;
 }
 
 /** Prints the message `what`, followed by the error of a call to an endpoint. Returns the error as a Failure. */

@@ -2,7 +2,7 @@
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { isError, toError } from "../../base/error-values.js";
-import { isReachedAsAdvertised, mismatchTexts, type StoreMatch } from "../../base/revisions/separate-stores.js";
+import { mismatchTexts, type StoreMatch } from "../../base/revisions/separate-stores.js";
 import type { CallOptions } from "../calls/options.js";
 import { clusterMethods, memberListAs, statusAs } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
@@ -147,8 +147,7 @@ export class MemberSync {
     const current = endpoints.names();
     if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
     const isChosen = (url: string): boolean => current.some((name) => withoutScheme(name) === withoutScheme(url));
-    const fallback = isReachedAsAdvertised(list, isChosen) ? "same" : "unknown";
-    const tried = await Promise.all(urls.map((url) => this.tried(url, isChosen(url), fallback)));
+    const tried = await Promise.all(urls.map((url) => this.tried(url, isChosen(url))));
     const failures = tried.map(
       ({ match, failure }) => failure ?? (match === "same" ? undefined : new Error(mismatchTexts[match])),
     );
@@ -162,12 +161,8 @@ export class MemberSync {
     await this.running;
   }
 
-  /** Probes a URL, and compares its store with the client's. `fallback` is the result if they cannot be compared. */
-  private async tried(
-    url: string,
-    isChosen: boolean,
-    fallback: StoreMatch,
-  ): Promise<{ match: StoreMatch; failure?: Error }> {
+  /** Probes a URL, and compares its store with the client's. */
+  private async tried(url: string, isChosen: boolean): Promise<{ match: StoreMatch; failure?: Error }> {
     const { endpoints, statusProbe, storeCheck } = this.calls.context;
     const known = endpoints.all().find(({ name }) => name === url);
     const endpoint = known ?? endpoints.probe(url);
@@ -175,10 +170,10 @@ export class MemberSync {
       const { status, failure } = await statusProbe.probe(endpoint);
       const problem = endpoints.wrongClusterError(endpoint);
       if (problem !== undefined || (status === undefined && !endpoint.verified))
-        return { match: isChosen ? "same" : fallback, failure: problem ?? toError(failure) };
+        return { match: isChosen ? "same" : "unknown", failure: problem ?? toError(failure) };
       const own = endpoints.pick({ target: "any", leader: undefined, avoid: undefined, policy: "same" });
       const match = isChosen || own === undefined ? "same" : await storeCheck.match(own, endpoint);
-      return { match: match === "unknown" ? fallback : match };
+      return { match };
     } finally {
       if (known === undefined) endpoint.close();
     }

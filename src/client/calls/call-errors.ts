@@ -44,7 +44,8 @@ export function toCallError(
   if (details.code === "Unsupported") return new UnsupportedError(request.path, details);
   // The server's error contains no revisions. `readRange` catches this error and rethrows it with the real revisions.
   if (details.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, details);
-  return new EtcdError(errorMessage(request, classification, cause) ?? `${known.endpoint}: ${cause.message}`, details);
+  const fallback = details.code === "WrongCluster" ? cause.message : `${known.endpoint}: ${cause.message}`;
+  return new EtcdError(errorMessage(request, classification, cause) ?? fallback, details);
 }
 
 /**

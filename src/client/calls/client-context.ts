@@ -189,7 +189,7 @@ export class ClientContext {
     if (this.endpoints.isForeign(endpoint))
       throw new ForeignClusterError(endpoint, this.endpoints.clusterId, kind !== "read");
     if (channel === "calls") endpoint.verified = true;
-    this.moves.pollSoon();
+    else this.moves.pollSoon();
     this.leader.observe(endpoint, header);
   }
 

@@ -160,6 +160,19 @@ export class Attempts {
     void this.#context.credentials.renew(this.#token);
   }
 
+  /** Waits for `response`. A fenced etcd serves reads from data that may be outdated, so a read may also wait for a lookup of the fence. */
+  unlessMoved<Res>(response: Promise<Res>, endpoint: Endpoint, connection: Connection, wire: WireCall): Promise<Res> {
+    const { moves } = this.#context;
+    if (!this.followsMoves || !moves.isOverdue(this.method)) return response;
+    const lookup = moves.lookUpNotice(endpoint, connection, wire);
+    return response.then(async (result) => {
+      const failure = await this.scope.within(lookup);
+      this.checkBounds();
+      if (failure !== undefined) throw failure;
+      return result;
+    });
+  }
+
   /** Sends an attempt. A range read without a deadline is resent once if it stalls, because etcd can hang on a stale token. */
   send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
     const { credentials } = this.#context;
@@ -201,8 +214,6 @@ export class Attempts {
   async prepare(endpoint: Endpoint, channel: Channel): Promise<{ connection: Connection; wire: WireCall }> {
     this.count++;
     this.inFlight = false;
-    const { moves } = this.#context;
-    if (this.followsMoves && moves.isOverdue(this.method)) await this.waitFor(moves.pollNow());
     if (this.needsLook(endpoint)) await this.refuseUnlessCurrent(endpoint);
     const connection = endpoint.connection(channel);
     if (!connection.isReady()) await this.connect(endpoint, channel);

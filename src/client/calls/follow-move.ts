@@ -3,12 +3,19 @@
  * only if it has the record of a completed cutover from that cluster.
  */
 import { AlarmRequest } from "../../../proto/gen/etcd/rpc.js";
-import { fenceNoticeId, isFence, isMoved, successorLeaseId } from "../../../proto/status.js";
+import { Code, fenceNoticeId, fenceNoticeMs, isFence, isMoved, successorLeaseId } from "../../../proto/status.js";
 import { sleep } from "../../base/async/abort.js";
+import { toError } from "../../base/error-values.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
-import { type MethodFacts, TransportError } from "../transport/transport.js";
+import {
+  type Connection,
+  interrupted,
+  type MethodFacts,
+  TransportError,
+  type WireCall,
+} from "../transport/transport.js";
 import { isRefusal } from "./retry.js";
-import { leaseMethods, maintenanceMethods } from "./rpc-table.js";
+import { authMethods, leaseMethods, maintenanceMethods } from "./rpc-table.js";
 import { type SamplerParts, StoreSampler } from "./separate-stores-probes.js";
 import type { LeaderTracker } from "./topology.js";
 
@@ -18,9 +25,15 @@ import type { LeaderTracker } from "./topology.js";
  * - "open", "alarm", "fenced": the client's cluster, without an alarm, with a real one, or under a cutover that may still be given up.
  * - "moved": a cluster whose data has moved on, so the address has yet to be switched.
  * - "foreign": a cluster that is not a proven successor.
+ * - "refused": the endpoint rejects the client's credentials. A call goes ahead, and reports that error itself.
  * - "unknown": the endpoint did not respond in time.
  */
-export type Finding = "open" | "alarm" | "fenced" | "moved" | "foreign" | "unknown";
+export type Finding = "open" | "alarm" | "fenced" | "moved" | "foreign" | "refused" | "unknown";
+
+const unmoved: readonly Finding[] = ["open", "alarm", "fenced"];
+const noticeRequest = { ID: fenceNoticeId, keys: false };
+/** Some proxies serve reads, but no lease calls. */
+const noLookupCodes: readonly number[] = [Code.UNIMPLEMENTED, Code.PERMISSION_DENIED];
 
 /** The intervals at which an active client looks for a fence: normally, once it has found one, and after a rejected request. */
 const pollMs = { open: 2_000, fenced: 500, rejected: 30_000 } as const;
@@ -30,6 +43,13 @@ const lookPauseMs = 100;
 interface Parts extends SamplerParts {
   readonly endpoints: Endpoints;
   readonly leader: LeaderTracker;
+}
+
+interface Lookup {
+  readonly connection: Connection;
+  readonly token: string | undefined;
+  readonly untilMs: number;
+  readonly failure: Promise<TransportError | undefined>;
 }
 
 export class MoveFollower {
@@ -44,8 +64,10 @@ export class MoveFollower {
   private looking: Promise<ReadonlyMap<Endpoint, Finding>> | undefined;
   private lookedAtMs = Number.NEGATIVE_INFINITY;
   private timer: NodeJS.Timeout | undefined;
-  private polling: Promise<"done" | "rejected"> | undefined;
-  private polledAtMs: number | undefined;
+  private polling: Promise<void> | undefined;
+  /** No cutover can end before this time. */
+  private trustedUntilMs = Number.NEGATIVE_INFINITY;
+  #lookup: Lookup | undefined;
 
   constructor(parts: Parts) {
     this.parts = parts;
@@ -59,22 +81,33 @@ export class MoveFollower {
     return await (this.looking ??= this.examineAll().finally(() => (this.looking = undefined)));
   }
 
-  /** A fenced etcd goes on serving reads and renewals, and its watches are silent. A client that is in use therefore polls for the fence. */
+  /** A fenced etcd goes on serving renewals, and its watches are silent. A client with streams therefore polls for the fence. */
   pollSoon(delayMs: number = pollMs.open): void {
     if (this.timer !== undefined || !this.parts.settings.followMoves || this.parts.closing.aborted) return;
-    this.polledAtMs ??= performance.now();
-    this.timer = setTimeout(() => void this.poll(), delayMs).unref();
+    this.timer = setTimeout(() => void (this.polling = this.poll()), delayMs).unref();
   }
 
-  /** Whether a read must wait for {@link pollNow}, because the cluster may have moved while the client was idle. */
+  /** Whether a read needs {@link lookUpNotice}, because a cutover may have ended since the last lookup. */
   isOverdue({ kind, path, leader }: MethodFacts): boolean {
-    const isIdle = performance.now() - (this.polledAtMs ?? Infinity) > 2 * pollMs.open;
-    return isIdle && kind === "read" && leader !== "irrelevant" && path.startsWith("/etcdserverpb.KV/");
+    const isLinearizable = kind === "read" && leader !== "irrelevant" && path !== authMethods.authenticate.path;
+    return isLinearizable && this.parts.settings.followMoves && performance.now() >= this.trustedUntilMs;
   }
 
-  /** Polls a second time if the token had expired. */
-  async pollNow(): Promise<void> {
-    if ((await this.poll()) === "rejected") await this.poll();
+  /**
+   * Looks for the fence beside a read, with that read's connection, token and deadline. Resolves with an error unless the read's response
+   * is current. Concurrent reads share one lookup.
+   */
+  lookUpNotice(endpoint: Endpoint, connection: Connection, wire: WireCall): Promise<TransportError | undefined> {
+    const lookup = this.#lookup;
+    const { token } = wire.metadata;
+    const isRecent = lookup !== undefined && performance.now() < lookup.untilMs;
+    if (isRecent && lookup.connection === connection && lookup.token === token) return lookup.failure;
+    const untilMs = performance.now() + fenceNoticeMs;
+    const failure = this.checkNotice(endpoint, connection, wire, untilMs).finally(() => {
+      if (this.#lookup?.failure === failure) this.#lookup = undefined;
+    });
+    this.#lookup = { connection, token, untilMs, failure };
+    return failure;
   }
 
   /** Resolves when no request is in flight. */
@@ -83,11 +116,21 @@ export class MoveFollower {
     await Promise.all([this.polling, this.looking]);
   }
 
-  private poll(): Promise<"done" | "rejected"> {
-    return (this.polling ??= this.pollOnce().finally(() => (this.polling = undefined)));
+  private async checkNotice(endpoint: Endpoint, connection: Connection, wire: WireCall, untilMs: number) {
+    const call = { ...wire, signal: this.parts.closing };
+    const notice = await connection.unary(leaseMethods.leaseTimeToLive, noticeRequest, call).catch(toError);
+    const isUnavailable = notice instanceof TransportError && noLookupCodes.includes(notice.grpcStatus);
+    if (notice instanceof Error && !isUnavailable)
+      return notice instanceof TransportError ? notice : interrupted(notice.message);
+    if (notice instanceof Error || notice.grantedTTL <= 0n) {
+      if (notice instanceof Error || this.isOwn(notice.header?.clusterId)) this.trustedUntilMs = untilMs;
+      return undefined;
+    }
+    const finding = (await this.look()).get(endpoint) ?? "unknown";
+    return unmoved.includes(finding) ? undefined : interrupted("a cutover has fenced the cluster");
   }
 
-  private async pollOnce(): Promise<"done" | "rejected"> {
+  private async poll(): Promise<void> {
     const { endpoints } = this.parts;
     const own = endpoints.all().filter((one) => !endpoints.isForeign(one) && one.failure === undefined && !one.learner);
     const endpoint = own.find(({ hasStreams }) => hasStreams) ?? own[0];
@@ -97,12 +140,10 @@ export class MoveFollower {
         ? this.hasMoved || endpoints.hasForeign
         : !(notice instanceof TransportError) && (notice.grantedTTL > 0n || !this.isOwn(notice.header?.clusterId));
     if (isSuspect) await this.look();
-    clearTimeout(this.timer);
-    [this.timer, this.polledAtMs] = [undefined, performance.now()];
+    this.timer = undefined;
     const isRejected = notice instanceof TransportError && isRefusal(notice);
-    if (isRejected || endpoints.all().some(({ hasStreams }) => hasStreams))
+    if (endpoints.all().some(({ hasStreams }) => hasStreams))
       this.pollSoon(pollMs[isRejected ? "rejected" : this.hasMoved ? "fenced" : "open"]);
-    return isRejected ? "rejected" : "done";
   }
 
   private async examineAll(): Promise<ReadonlyMap<Endpoint, Finding>> {
@@ -114,7 +155,7 @@ export class MoveFollower {
     const found = new Map(await Promise.all(all.map(async (one) => [one, await this.examine(one)] as const)));
     const has = (...findings: Finding[]): boolean => [...found.values()].some((one) => findings.includes(one));
     if (has("fenced", "moved") || endpoints.clusterId !== clusterId) this.fencedAtMs = settings.clock.now();
-    if (has("open", "alarm", "fenced", "moved")) this.hasMoved = !has("open", "alarm", "fenced");
+    if (has(...unmoved, "moved")) this.hasMoved = !has(...unmoved);
     // A changed DNS record or load balancer affects only new connections. Until the second look, refusals of writes may be in flight.
     for (const [endpoint, finding] of found) {
       if (finding === "moved") endpoint.disconnect(hadMoved ? "calls" : "streams");
@@ -125,9 +166,8 @@ export class MoveFollower {
   private async examine(endpoint: Endpoint): Promise<Finding> {
     const { endpoints } = this.parts;
     const listed = await this.sampler.request(endpoint, maintenanceMethods.alarm, AlarmRequest.create());
-    // After a rejection, a call to the client's own cluster goes ahead, and reports that error itself.
     if (listed instanceof TransportError && isRefusal(listed))
-      return endpoints.isForeign(endpoint) ? "foreign" : "open";
+      return endpoints.isForeign(endpoint) ? "foreign" : "refused";
     if (listed instanceof TransportError || listed === undefined) return "unknown";
     const ids = listed.alarms.map(({ memberID }) => memberID);
     const clusterId = listed.header?.clusterId || endpoints.clusterId;
@@ -155,6 +195,7 @@ export class MoveFollower {
     endpoints.clusterId = clusterId;
     credentials.drop(credentials.current);
     leader.reset();
+    this.trustedUntilMs = Number.NEGATIVE_INFINITY;
     for (const one of endpoints.all()) {
       // The address may have been switched since the old cluster last responded there.
       if (one.clusterId === before) one.clusterId = undefined;
@@ -170,10 +211,7 @@ export class MoveFollower {
   private async readNotice(endpoint: Endpoint) {
     const { credentials } = this.parts;
     const token = await Promise.resolve(credentials.token()).catch(() => undefined);
-    const notice = await this.poller.request(endpoint, leaseMethods.leaseTimeToLive, {
-      ID: fenceNoticeId,
-      keys: false,
-    });
+    const notice = await this.poller.request(endpoint, leaseMethods.leaseTimeToLive, noticeRequest);
     if (notice instanceof TransportError && isRefusal(notice) && credentials.canRefresh) credentials.drop(token);
     return notice;
   }

@@ -304,7 +304,8 @@ export class Calls {
     endpoint.begin("calls");
     try {
       const { connection, wire } = await attempts.prepare(endpoint, "calls");
-      const response = await attempts.send(connection, method, message, wire);
+      const sent = attempts.send(connection, method, message, wire);
+      const response = await attempts.unlessMoved(sent, endpoint, connection, wire);
       attempts.succeeded(endpoint, response, "calls");
       if (facts.kind === "read" && !this.context.storeCheck.isClear) await attempts.refuseSeparateStores();
       observed?.attemptEnded(endpoint.name);

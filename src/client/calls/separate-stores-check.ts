@@ -6,6 +6,7 @@
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import {
+  emptyEntry,
   matchStore,
   proveSeparate,
   type StoreMatch,
@@ -13,7 +14,7 @@ import {
 } from "../../base/revisions/separate-stores.js";
 import { EtcdError } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
-import type { MethodFacts } from "../transport/transport.js";
+import { type MethodFacts, TransportError } from "../transport/transport.js";
 import { leaseMethods } from "./rpc-table.js";
 import { type SamplerParts, StoreSampler } from "./separate-stores-probes.js";
 
@@ -138,11 +139,17 @@ export class StoreCheck {
   }
 
   /** Finds out whether an address from the member list leads to the same store as one of the client's endpoints. */
-  match(own: Endpoint, advertised: Endpoint): Promise<StoreMatch> {
+  async match(own: Endpoint, advertised: Endpoint): Promise<StoreMatch> {
     const { sampler } = this;
-    // No lease has ID 0, so this request adds an entry to the Raft log but changes no data.
-    const advanceLog = () => sampler.request(own, leaseMethods.leaseRevoke, { ID: 0n });
-    return matchStore({ ...sampler.callsFor(own), advanceLog }, sampler.callsFor(advertised));
+    const advanceLog = () => sampler.request(own, leaseMethods.leaseRevoke, emptyEntry);
+    const match = await matchStore({ ...sampler.callsFor(own), advanceLog }, sampler.callsFor(advertised));
+    if (match !== "unknown") return match;
+    // Some versions of etcd serve Status only to root. Any user may grant a lease, and no other store has its random ID.
+    const ID = (crypto.getRandomValues(new BigUint64Array(1))[0] as bigint) >> 2n;
+    await sampler.request(own, leaseMethods.leaseGrant, { ID, TTL: 5n });
+    const lease = await sampler.request(advertised, leaseMethods.leaseTimeToLive, { ID, keys: false });
+    await sampler.request(own, leaseMethods.leaseRevoke, { ID });
+    return lease instanceof TransportError || !lease?.grantedTTL ? "unknown" : "same";
   }
 
   /** Resolves when no request is in flight. */

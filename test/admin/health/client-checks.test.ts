@@ -44,8 +44,8 @@ const cases: [string, Partial<MemberFacts>[], string[], Partial<Facts>?][] = [
   [
     "a guard",
     [],
-    ["guard-runs: The guard of a live move keeps the old cluster's leases alive here"],
-    { isGuarded: true },
+    ["guard-runs: The guard of a live move keeps the old cluster's leases alive here, including 2a"],
+    { guardedLeases: [42n] },
   ],
   [
     "refused calls",

@@ -29,6 +29,10 @@ describe("invalid arguments", () => {
       "--auth and --leases cannot be used with a different destination prefix",
     ],
     [
+      ["make-mirror", "a", "--until=end", "--leases=false"],
+      "--until cannot be used with --leases=false, which would make locks and expiring keys permanent",
+    ],
+    [
       ["make-mirror", "a", "--prefix=p/", "--until=end"],
       "the --until key must start with --prefix, because the mirror watches only that prefix",
     ],

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
 import { AlarmType } from "../../../proto/gen/etcd/rpc.js";
+import { guardedLeaseId } from "../../../proto/status.js";
 import { atCurrentMember } from "../../../src/cli/transfer/mirror-leases.js";
 import { lock } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
@@ -100,6 +101,19 @@ describe("the guard of an etcd cluster", () => {
     expect([(await ended(guard)).exit, guard.stderr]).toEqual([0, ""]);
   });
 
+  it("does not report two holders for a client that has switched and revoked its own lease", async () => {
+    await using moving = await fromEtcd();
+    const { source, destination } = moving;
+    const { id } = await source.client.leases.grant(4, { keepAlive: false });
+    const renewing = await source.client.leases.attach(id);
+    const guard = await guarded(moving);
+    await guard.waitForOutput("Switch the clients that still renew");
+    renewing.release();
+    await destination.client.leases.revoke(id);
+    await expect.poll(async () => (await destination.client.leases.list()).includes(guardedLeaseId(id))).toBe(false);
+    expect([guard.exit, guard.stderr]).toEqual([null, ""]);
+  });
+
   it("outlasts a crash of the old cluster, is reported by doctor, and fails if it is ended too early", async () => {
     await using moving = await fromEtcd();
     const [old, lease] = [moving.source.cluster.member(1), await moving.source.client.leases.grant(4)];
@@ -109,7 +123,7 @@ describe("the guard of an etcd cluster", () => {
     await guard.waitForOutput("No old member is running");
     expect(guard.stdout).toContain(`Keeping 1 lease alive: ${lease.id.toString(16)}`);
     const doctor = await ended(moving.litectl(["doctor"], moving.destination.address));
-    expect(doctor.stdout).toContain("The guard of a live move");
+    expect(doctor.stdout).toMatch(new RegExp(`The guard of a live move[^.]+including\\s+${lease.id.toString(16)}`));
     await old.start();
     expect([guard.exit, await moving.destination.client.count("held")]).toEqual([null, 1]);
     guard.child.kill("SIGINT");

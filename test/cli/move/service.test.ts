@@ -128,18 +128,35 @@ it("stops reading from a fenced etcd without a write, and follows to endpoints t
   await expect.poll(() => stale?.value, soon).toEqual({ colour: "green" });
 });
 
-it("reads nothing stale from a fenced etcd after a pause", async () => {
+it("reads nothing stale from a fenced etcd, whether the client is busy, idle or new", async () => {
   await using moving = await Moving.start("etcd", "litecd", ({ client }) => client.put("colour", "blue"));
   const forwarder = await moving.forwarder();
-  await using idle = createClient({ endpoints: forwarder.endpoint });
+  const clients = [1, 2, 3].map(() => createClient({ endpoints: forwarder.endpoint }));
+  moving.defer(async () => void (await Promise.all(clients.map((client) => client.close()))));
+  const [busy, idle] = clients as [EtcdClient, EtcdClient];
   await idle.get("colour");
-  const replied = forwarder.repliedBytes;
-  await expect.poll(() => forwarder.repliedBytes, soon).toBeGreaterThan(replied);
-  // The client's last poll is over, and counts as outdated after twice the interval.
-  await Promise.all([moving.cutOver(), sleep(4500)]);
-  forwarder.forwardTo(moving.destination.address);
+  const cutOver = { isOver: false };
+  const reading = (async () => {
+    while (!cutOver.isOver) await busy.get("colour").then(() => sleep(10));
+  })();
+  await moving.cutOver();
+  cutOver.isOver = true;
   await moving.destination.client.put("colour", "green");
-  expect(await idle.get("colour")).toMatchObject({ value: "green" });
+  const reads = Promise.all(clients.map((client) => client.get("colour")));
+  forwarder.forwardTo(moving.destination.address);
+  expect(await reads).toMatchObject(clients.map(() => ({ value: "green" })));
+  await reading;
+});
+
+it("serves no read from a fenced etcd while the lookup of the fence or of the alarms fails", async () => {
+  await using moving = await Moving.start("etcd", "litecd", ({ client }) => client.put("colour", "blue"));
+  await moving.cutOver();
+  const gate = await moving.gate(moving.source);
+  for (const failing of ["LeaseTimeToLive", "Alarm"]) {
+    gate.onCall = (method) => (method === failing ? "drop" : undefined);
+    await using client = createClient({ endpoints: gate.endpoint, timeoutMs: 1500 });
+    await expect(client.get("colour"), failing).rejects.toMatchObject({ code: "TimedOut" });
+  }
 });
 
 it("fails in every part if the address leads to a copy whose cutover is not complete", async () => {

@@ -38,9 +38,9 @@ it.for([0, 1, 2, 3].map(seedOfRun))("recognizes a lagging member of a busy store
   expect(await matchStore(memberOf(store, 1n), memberOf(store, 2n))).toBe("same");
 });
 
-it.for([48, 50, 51, 52, 53])("never takes an idle store at index %i for the one at index 50", async (index) => {
+it.for([48, 50, 51, 52, 53])("distinguishes an idle store at index %i from the one at index 50", async (index) => {
   for (const memberId of [1n, 2n])
-    expect(await matchStore(memberOf(idle(50), 1n), memberOf(idle(index), memberId))).not.toBe("same");
+    expect(await matchStore(memberOf(idle(50), 1n), memberOf(idle(index), memberId))).toBe("other");
 });
 
 it("has no result if the chosen store has no quorum", async () => {

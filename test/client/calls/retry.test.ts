@@ -12,6 +12,7 @@ import {
 } from "../../../src/client/index.js";
 import type { Connection, Duplex, Method, Transport, WireCall } from "../../../src/client/transport/transport.js";
 import { TransportError } from "../../../src/client/transport/transport.js";
+import { isFenceLookup } from "../../support/clients/fence-lookup.js";
 
 /** The scripted result of one attempt. */
 type ScriptedResult =
@@ -49,7 +50,8 @@ class ScriptedTransport implements Transport {
         this.connectMs.push(timeoutMs);
         this.onConnect();
       },
-      unary: (method, _request, call) => this.nextResult(endpoint, method, call),
+      unary: async (method, request, call) =>
+        isFenceLookup(request) ? method.decode(Buffer.alloc(0)) : this.nextResult(endpoint, method, call),
       serverStream: () => never(),
       duplex: <Req, Res>(): Duplex<Req, Res> => never(),
       close: () => {},

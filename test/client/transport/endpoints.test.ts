@@ -69,10 +69,16 @@ describe("sync", () => {
     expect(client.endpoints).toEqual(["a"]);
   });
 
-  it("accepts an unreachable endpoint if another one is reachable, and the client reaches a member as advertised", async () => {
+  it("adds an unreachable endpoint only once it can be checked", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.memberList = [entry("m0", "a"), entry("m1", "b"), entry("m2", "nowhere")];
     await using client = createClient({ endpoints: "a", transport: cluster });
+    await client.sync();
+    expect(client.endpoints).toEqual(["a", "b"]);
+    cluster.add("nowhere");
+    await client.sync();
+    expect(client.endpoints).toEqual(["a", "b", "nowhere"]);
+    cluster.member("nowhere").up = false;
     await client.sync();
     expect(client.endpoints).toEqual(["a", "b", "nowhere"]);
   });

@@ -2,6 +2,7 @@
  * A fake client transport backed by an in-memory store: a simplified etcd KV service. It keeps a full copy of every revision, and a test
  * can choose how each RangeStream call ends.
  */
+
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../proto/status.js";
@@ -11,6 +12,7 @@ import {
   type Transport,
   TransportError,
 } from "../../../src/client/transport/transport.js";
+import { isFenceLookup } from "./fence-lookup.js";
 
 /** How a RangeStream call goes: it completes, is unimplemented, or breaks, ends early or hangs after some chunks. */
 export type StreamScript =
@@ -90,6 +92,7 @@ export class StoreTransport implements Transport {
 
   private respond<Req, Res>(method: Method<Req, Res>, request: Req): Res {
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
+    if (isFenceLookup(request)) return method.decode(Buffer.alloc(0));
     const bytes = method.encode(request);
     const reply = (response: Uint8Array): Res => method.decode(response);
     const limit = name === "Range" ? Number(rpc.RangeRequest.decode(bytes).limit) : 0;

@@ -5,6 +5,7 @@ import { checkCertificateFiles } from "../../../admin/connection/certificate-fil
 import { certificateFacts, certificatesIn, readInputFile } from "../../../admin/credentials/certificate-facts.js";
 import { deadlineCause, errorText, withFlagNames } from "../../../admin/error-text.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
+import { refuseOtherStore } from "../../../admin/members/advertised-urls.js";
 import { goQuote } from "../../../base/go/go-formats.js";
 import { shellQuote } from "../../../base/text/shell-quote.js";
 import { type CallOptions, createClient, isEtcdError } from "../../../client/index.js";
@@ -108,6 +109,10 @@ async function tryClient(
   const tls = { ca: { file: cacert }, cert: { file: cert }, key: { file: key }, serverName: host };
   // A member that has never started has no URL.
   for (const url of [...urls.values()].filter((one) => one !== undefined)) {
+    await refuseOtherStore(session, url, {
+      needsProof: false,
+      advice: "list every member's own address in the destination",
+    });
     await using client = createClient({ endpoints: url.replace(/^http:/, "https:"), tls, log: () => {} });
     const { auth } = client.raw;
     try {

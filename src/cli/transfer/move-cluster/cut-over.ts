@@ -1,12 +1,20 @@
 /** `make-mirror --cut-over`: fences the source, copies its last revisions, and compares the clusters. */
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { fenceId, fenceNoticeId, guardLockId, isMoved, mirrorLockId, movedId } from "../../../../proto/status.js";
+import {
+  fenceId,
+  fenceNoticeId,
+  fenceNoticeMs,
+  guardLockId,
+  isMoved,
+  mirrorLockId,
+  movedId,
+} from "../../../../proto/status.js";
 import { errorText } from "../../../admin/error-text.js";
 import { ignoreError } from "../../../admin/ignore-error.js";
 import { giveUpAdvice } from "../../../admin/transfer/fence.js";
 import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
-import { unlessAborted } from "../../../base/async/abort.js";
+import { sleep, unlessAborted } from "../../../base/async/abort.js";
 import { abortOnInterrupt, reraiseSignal, terminationSignals } from "../../../base/signals.js";
 import { formatCount, humanSize } from "../../../base/text/format-numbers.js";
 import { isEtcdError } from "../../../client/index.js";
@@ -216,6 +224,7 @@ export class CutOver {
   /** A source that is full or already fenced grants no lease. Its clients then notice the fence at their next write. */
   private async announceFence(): Promise<void> {
     await ignoreError(ignoreError(this.move.source.mark(fenceNoticeId, noticeTtlSeconds), "NoSpace"), "Corrupt");
+    await sleep(fenceNoticeMs, this.ended.signal);
   }
 
   private settleLeases(when: "before the fence" | "under the fence"): Promise<void> {

@@ -4,7 +4,7 @@
  * connections may be about to restart, so only the operator can confirm that the old cluster has stopped.
  */
 
-import { guardLockId, isMoved, liftingId } from "../../../../proto/status.js";
+import { guardedLeaseId, guardLockId, isMoved, liftingId } from "../../../../proto/status.js";
 import { Fence, guardMs, OtherCluster } from "../../../admin/transfer/fence-calls.js";
 import { sleep } from "../../../base/async/abort.js";
 import { aborted, abortOnInterrupt } from "../../../base/signals.js";
@@ -20,6 +20,7 @@ import type { RevisionMirror } from "./revision-mirror.js";
 
 const roundMs = 500;
 const reportMs = 5_000;
+const namedLeasesMax = 10;
 
 interface OldLease {
   /** False once the source has reported that the lease has run out. */
@@ -37,6 +38,8 @@ export class Guard {
   private readonly mirror: RevisionMirror;
   private readonly moved: bigint;
   private readonly lock: ReplayLock;
+  /** By the ID of a copy, the lease that shows `doctor` that the guard keeps it alive. */
+  private readonly marks = new Map<bigint, ReplayLock>();
   private readonly leases = new Map<bigint, OldLease>();
   private readonly ended = new AbortController();
   /** The violations of the fence. Each is printed once. */
@@ -78,15 +81,16 @@ export class Guard {
         this.repeat(() => old.survey().then(() => undefined)),
         this.repeat(() => this.checkFence(old, clusterId, revision, isFragile)),
         this.repeat(() => this.followLeases(old, clusterId)),
+        this.repeat(() => this.showAtDestination()),
         this.checkCopied(revision).then(() => this.report(old)),
       ]);
       // A holder trusts its last renewal at the source for a full TTL.
-      await this.mirror.leases.renew([...this.leases].flatMap(([id, { isAlive }]) => (isAlive ? [id] : [])));
+      await this.mirror.leases.renew(this.alive());
       if (this.problems.size > 0) throw new Failure(ExitCode.Error, [...this.problems].join("\n"));
       await writeOut(`${ending}, so the guard has ended.\n`);
     } finally {
       this.ended.abort();
-      await this.lock.release();
+      await Promise.all([this.lock, ...this.marks.values()].map((lock) => lock.release()));
     }
   }
 
@@ -151,13 +155,25 @@ export class Guard {
     const { header } = await raw.kv.range({ key: firstKey, countOnly: true }, call);
     if (header?.clusterId === clusterId && header.revision > revision)
       await this.fail(lostWrites(`after revision ${revision}`));
-    const isNeeded = this.problems.size === 0 || [...this.leases.values()].some(({ isAlive }) => isAlive);
+    const isNeeded = this.problems.size === 0 || this.alive().length > 0;
     return isNeeded ? undefined : "No lease is left";
   }
 
+  /** `doctor` finds a forgotten guard by its lock and its marks. */
+  private async showAtDestination(): Promise<undefined> {
+    const { marks } = this;
+    const named = this.alive().slice(0, namedLeasesMax);
+    for (const [id, mark] of marks) if (!named.includes(id) && marks.delete(id)) await mark.release();
+    for (const id of named)
+      if (!marks.has(id)) marks.set(id, new ReplayLock(this.move.destination, guardedLeaseId(id)));
+    for (const lock of [this.lock, ...marks.values()]) if (!lock.isHeld) await lock.tryTake();
+  }
+
+  private alive(): bigint[] {
+    return [...this.leases].flatMap(([id, { isAlive }]) => (isAlive ? [id] : []));
+  }
+
   private async followLeases(old: OldMembers, clusterId: bigint): Promise<undefined> {
-    // `doctor` finds a forgotten guard by its lock.
-    if (!this.lock.isHeld) await this.lock.tryTake();
     const call = this.pinned(old);
     if (call === undefined) return;
     await forEach([...this.leases.keys()], async (ID) => {
@@ -203,12 +219,13 @@ export class Guard {
       await sleep(reportMs, signal);
       if (signal.aborted) return "";
       const renewed = [...this.leases].flatMap(([id, { isRenewed }]) => (isRenewed ? [hexId(id)] : []));
-      const kept = [...this.leases].flatMap(([id, { isAlive }]) => (isAlive ? [hexId(id)] : []));
+      const alive = this.alive().map(hexId);
       const [running, unknown] = [old.with("running"), old.with("unknown")];
       const lines = [
-        kept.length > 0 && `Keeping ${formatCount(kept.length, "lease")} alive: ${kept.slice(0, 10).join(" ")}`,
+        alive.length > 0 &&
+          `Keeping ${formatCount(alive.length, "lease")} alive: ${alive.slice(0, namedLeasesMax).join(" ")}`,
         renewed.length > 0 &&
-          `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${renewed.slice(0, 10).join(" ")}`,
+          `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${renewed.slice(0, namedLeasesMax).join(" ")}`,
         running.length > 0 && `Stop the old members at ${running.join(" ")}`,
         unknown.length > 0 && `No response from ${unknown.join(" ")}. Once all old members are stopped, press Ctrl-C.`,
         old.areGone && "No old member is running. Once none can start again, press Ctrl-C.",

@@ -27,7 +27,7 @@ export class OldMembers {
   /** Leaves out the advertised URLs that lead to another store, which the guard would otherwise fence. */
   static async of(source: MovingCluster, clusterId: bigint, list: MemberListResponse): Promise<OldMembers> {
     const urls = list.members.flatMap(({ clientURLs }) => clientURLs);
-    const matches = await Promise.all(urls.map((url) => matchAdvertised(source.session, list, url)));
+    const matches = await Promise.all(urls.map((url) => matchAdvertised(source.session, url)));
     const own = list.members.map(({ clientURLs }) =>
       clientURLs.filter((url) => matches[urls.indexOf(url)] !== "other"),
     );
