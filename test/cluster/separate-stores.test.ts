@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { cp, mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
@@ -70,6 +71,19 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     const named = expect.stringContaining("another store with the same IDs");
     expect(await at("defrag", "--cluster")).toEqual({ failed: true, output: named });
     expect((await at("doctor")).output).toEqual(named);
+    // The other store is silent for the first check, and responds in time for the command's own call.
+    await using slow = await startTcpProxy(alias(other));
+    await wanted.stop();
+    await wanted.start([...alone.slice(0, -1), `--advertise-client-urls=${slow.endpoint}`]);
+    for (const command of [["defrag"], ["endpoint", "hashkv"]]) {
+      slow.flow({ replies: "hold" });
+      const result = at(...command, "--cluster", "--command-timeout=2s");
+      await expect.poll(() => slow.connectionCount).toBeGreaterThan(0);
+      await sleep(2500);
+      slow.flow({ replies: "pass" });
+      expect(await result).toMatchObject({ failed: true });
+      await expect.poll(() => slow.connectionCount).toBe(0);
+    }
     await using proxy = await ProxyProcess.start("grpc-proxy", [
       `--endpoints=${wanted.endpoint}`,
       "--endpoints-auto-sync-interval=1ms",

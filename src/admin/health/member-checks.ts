@@ -104,7 +104,7 @@ function memberSilent(facts: Facts): Outcome {
         what: `${member.name} is not responding at ${urls}: ${why}`,
       };
       if (why === silentMessage) return { ...finding, help: waitingAdvice(hexId(member.id)) };
-      if (why === mismatchTexts.other || why === mismatchTexts.unknown)
+      if (Object.values<string>(mismatchTexts).includes(why))
         return {
           ...finding,
           help: "The member may be healthy. Add an address that reaches it from here to --endpoints.",

@@ -41,17 +41,26 @@ export async function matchAdvertised(
   return match;
 }
 
-/** Throws OperationError. A member that is down or cut off cannot be compared, and passes, unless it responds and `needsProof` is set. */
-export async function refuseOtherStore(
-  cluster: ConnectedCluster,
-  url: string,
-  { needsProof, advice }: { readonly needsProof: boolean; readonly advice: string },
-): Promise<void> {
-  const calls = storeCalls(cluster.client, cluster.at(url, { timeoutMs: storeCallMsMax }));
-  if ((await calls.status()) === undefined) return;
-  const match = await matchAdvertised(cluster, url, needsProof ? cluster.deadline() : {});
-  if (match === "other" || (match === "unknown" && needsProof))
-    throw new OperationError("failed", `a member advertises ${url}, but ${mismatchTexts[match]}: ${advice}`);
+/** Throws OperationError if another store responds at the URL. A member that is down or cut off cannot be compared, and passes. */
+export async function refuseOtherStore(cluster: ConnectedCluster, url: string): Promise<void> {
+  if (isConfigured(cluster, url)) return;
+  const calls = storeCalls(cluster.client, cluster.at(url, { ...cluster.deadline(), retry: "none" }));
+  const isOther =
+    (await calls.status()) !== undefined && (await matchAdvertised(cluster, url, cluster.deadline())) === "other";
+  if (isOther) throw unusable(url, "other");
+}
+
+/** Throws unless the URL is proven to lead to the cluster: the error of its Status call, or an OperationError. */
+export async function requireSameStore(cluster: ConnectedCluster, url: string): Promise<void> {
+  if (isConfigured(cluster, url)) return;
+  await cluster.client.raw.maintenance.status({}, cluster.at(url, cluster.deadline()));
+  const match = await matchAdvertised(cluster, url, cluster.deadline());
+  if (match !== "same") throw unusable(url, match);
+}
+
+function unusable(url: string, match: keyof typeof mismatchTexts): OperationError {
+  const advice = "list the members' own addresses as endpoints, and omit --cluster if it is set";
+  return new OperationError("failed", `a member advertises ${url}, but ${mismatchTexts[match]}: ${advice}`);
 }
 
 export function isConfigured(cluster: Pick<ConnectedCluster, "endpoints" | "web">, url: string): boolean {

@@ -3,6 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { mismatchTexts } from "../../base/revisions/separate-stores.js";
 import { hexId } from "../../base/text/format-numbers.js";
+import { isEtcdError } from "../../client/index.js";
 import { type Connection, createClientFor } from "../connection/connection.js";
 import { OperationError } from "../operation-error.js";
 import { clusterAt, matchAdvertised, storeCallMsMax } from "./advertised-urls.js";
@@ -27,12 +28,21 @@ export async function connectionTo(member: string, connection: Connection, timeo
   const cluster = clusterAt(connection, client);
   let problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
   const attempt = async (endpoint: string): Promise<string> => {
-    const { header } = await client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs }));
-    if (header?.memberId !== found.ID) throw new Error("a different member responds at this address");
+    const refuse = (why: string): never => {
+      if (found.clientURLs.includes(endpoint))
+        problem = `${member} advertises ${endpoint}, but ${why}: pass the member's own address in --endpoints`;
+      throw new Error(why);
+    };
+    const { header } = await client.raw.maintenance
+      .status({}, cluster.at(endpoint, { timeoutMs }))
+      .catch((error: unknown) => {
+        if (isEtcdError(error) && error.serverMessage !== "")
+          refuse(`Status is refused there (${error.serverMessage})`);
+        throw error;
+      });
+    if (header?.memberId !== found.ID) refuse(mismatchTexts.member);
     const match = await matchAdvertised(cluster, endpoint, { timeoutMs });
-    if (match === "same") return endpoint;
-    problem = `${member} advertises ${endpoint}, but ${mismatchTexts[match]}: pass the member's own address in --endpoints`;
-    throw new Error(problem);
+    return match === "same" ? endpoint : refuse(mismatchTexts[match]);
   };
   // The advertised URLs may be unreachable from this machine, or lead to another store, so the configured endpoints get a head start.
   const configured = Promise.any(connection.endpoints.map(attempt));

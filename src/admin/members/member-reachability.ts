@@ -287,7 +287,7 @@ async function statusAt(probe: Probe, endpoint: string, memberId: bigint): Promi
     probe.cluster.client.raw.maintenance.status({}, options),
   );
   if (result.kind === "unknown" || result.value.header?.memberId === memberId) return result;
-  return unknown("a different member responds at this address");
+  return unknown(mismatchTexts.member);
 }
 
 /** Returns the latency of a linearizable or serializable read, in ms. A permission error counts as a successful read. */

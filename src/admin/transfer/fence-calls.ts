@@ -1,7 +1,7 @@
 /** Raises, checks and lifts the fence of a cutover. docs/reference/moving.md describes the fence. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type AlarmMember, AlarmRequest_AlarmAction, AlarmType } from "../../../proto/gen/etcd/rpc.js";
-import { isFence, isMoved, liftingId, movedStatus, moveMetadataKey } from "../../../proto/status.js";
+import { fenceNoticeId, isFence, isMoved, liftingId, movedStatus, moveMetadataKey } from "../../../proto/status.js";
 import { compareVersions } from "../../base/versions.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
 import { ignoreError } from "../ignore-error.js";
@@ -105,7 +105,13 @@ export class Fence {
     const raised = (await this.list()).filter(({ memberID }) => matches(memberID));
     const removed: AlarmMember[] = [];
     for (const one of raised.toSorted((a, b) => rank(a) - rank(b))) removed.push(...(await this.deactivate(one)));
+    if (removed.length > 0) await this.withdrawNotice();
     return removed;
+  }
+
+  /** The notice slows the SDK's reads. Another fence refuses this call, and after any other failure the notice expires. */
+  async withdrawNotice(): Promise<void> {
+    await this.raw.lease.leaseRevoke({ ID: fenceNoticeId }, { ...this.call(), timeoutMs: 2_000 }).catch(() => {});
   }
 
   private call(): CallOptions {

@@ -77,6 +77,7 @@ export type StoreMatch = "same" | "other" | "unknown";
 /** Why an advertised URL is not used. */
 export const mismatchTexts = {
   other: "another store with the same IDs responds at this address",
+  member: "a different member responds at this address",
   unknown: "nothing confirms that this address leads to the same cluster",
 } as const;
 

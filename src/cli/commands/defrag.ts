@@ -5,7 +5,7 @@ import { formatDuration } from "../../base/go/go-formats.js";
 import { BaseCommand } from "../base-command.js";
 import type { DefragProgress } from "../cluster/defrag-progress.js";
 import { ExitCode, quietFailure } from "../failure.js";
-import { chosenEndpoints, elapsedNs, reportEndpointFailure } from "../session/each-endpoint.js";
+import { chosenEndpoints, elapsedNs, proveEndpoint, reportEndpointFailure } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { writeLog, writeOut } from "../terminal/streams.js";
 
@@ -20,7 +20,7 @@ export default class Defrag extends BaseCommand<typeof Defrag> {
 
   protected async execute(): Promise<void> {
     await using session = await this.connect();
-    const endpoints = await chosenEndpoints(session, { needsProof: true });
+    const endpoints = await chosenEndpoints(session);
     const { DefragProgress } = await import("../cluster/defrag-progress.js");
     using progress = await DefragProgress.begin(session, endpoints);
     let isFailed = false;
@@ -37,6 +37,7 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
   const startedNs = process.hrtime.bigint();
   const took = (): string => formatDuration(elapsedNs(startedNs));
   try {
+    await proveEndpoint(session, endpoint);
     await session.raw.maintenance.defragment({}, session.at(endpoint, session.deadline()));
     progress.done();
     await writeOut(`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`);

@@ -1,14 +1,13 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { badArguments, ExitCode, type Failure } from "../failure.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 /**
  * Returns the configured endpoints. With `--cluster`, returns the client URLs of all members instead. Fails with exit code 1 if
- * the member list is unavailable, or if one of its URLs leads to another store. With `needsProof`, so does a URL that responds but cannot
- * be compared.
+ * the member list is unavailable, or if one of its URLs leads to another store.
  */
-export async function chosenEndpoints(session: Session, { needsProof = false } = {}): Promise<readonly string[]> {
+export async function chosenEndpoints(session: Session): Promise<readonly string[]> {
   if (session.given.get("cluster") !== true) return session.endpoints;
   if (session.given.has("member"))
     throw badArguments("--cluster and --member cannot be set at the same time, choose one");
@@ -21,9 +20,21 @@ export async function chosenEndpoints(session: Session, { needsProof = false } =
     });
   const urls = list.members.flatMap((member) => member.clientURLs);
   const { refuseOtherStore } = await import("../../admin/members/advertised-urls.js");
-  const advice = "list the members' own addresses in --endpoints, and omit --cluster";
-  await Promise.all(urls.map((url) => refuseOtherStore(session, url, { needsProof, advice })));
+  const shared = urls.find((url, at) => urls.indexOf(url) !== at);
+  if (shared !== undefined)
+    throw new Failure(
+      ExitCode.Error,
+      `several members advertise ${shared}: list their own addresses in --endpoints, and omit --cluster`,
+    );
+  await Promise.all(urls.map((url) => refuseOtherStore(session, url)));
   return urls;
+}
+
+/** For a command that does more than report a member's health. Throws unless an endpoint from the member list leads to the cluster. */
+export async function proveEndpoint(session: Session, endpoint: string): Promise<void> {
+  if (session.given.get("cluster") !== true) return;
+  const { requireSameStore } = await import("../../admin/members/advertised-urls.js");
+  await requireSameStore(session, endpoint);
 }
 
 /** Prints the message `what`, followed by the error of a call to an endpoint. Returns the error as a Failure. */

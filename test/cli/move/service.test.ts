@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { AlarmType } from "../../../proto/gen/etcd/rpc.js";
-import { fenceId, successorLeaseId } from "../../../proto/status.js";
+import { fenceId, fenceNoticeId, successorLeaseId } from "../../../proto/status.js";
 import { createConfig } from "../../../src/client/cache/index.js";
 import { createQueue, runWhileLeading } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient, keepRegistered } from "../../../src/client/index.js";
@@ -157,6 +157,19 @@ it("serves no read from a fenced etcd while the lookup of the fence or of the al
     await using client = createClient({ endpoints: gate.endpoint, timeoutMs: 1500 });
     await expect(client.get("colour"), failing).rejects.toMatchObject({ code: "TimedOut" });
   }
+});
+
+it("is refused for a full etcd, which cannot notify its clients, and leaves no notice once the fence is lifted", async () => {
+  await using moving = await Moving.start("etcd", "litecd", ({ client }) => client.put("colour", "blue"));
+  const { client } = moving.source;
+  const alarm = (action: 1 | 2) => client.raw.maintenance.alarm({ action, memberID: 7n, alarm: AlarmType.NOSPACE });
+  await alarm(1);
+  expect(await moving.refusal()).toContain("the source has a NOSPACE alarm");
+  await alarm(2);
+  await moving.cutOver();
+  expect(await client.leases.list()).toEqual([fenceNoticeId]);
+  await moving.succeed(["alarm", "disarm", "--lift-fence"]);
+  expect(await client.leases.list()).toEqual([]);
 });
 
 it("fails in every part if the address leads to a copy whose cutover is not complete", async () => {

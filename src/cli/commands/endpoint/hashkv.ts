@@ -4,7 +4,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { atFlag, endpointFlags, integer } from "../../command-line/flags.js";
 import type { Failure } from "../../failure.js";
 import type { EndpointHash } from "../../output/results.js";
-import { chosenEndpoints, reportEndpointFailure } from "../../session/each-endpoint.js";
+import { chosenEndpoints, proveEndpoint, reportEndpointFailure } from "../../session/each-endpoint.js";
 
 export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
   static override strict = true;
@@ -24,6 +24,7 @@ export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
     let failed: Failure | undefined;
     for (const endpoint of await chosenEndpoints(session)) {
       try {
+        await proveEndpoint(session, endpoint);
         const options = session.at(endpoint, session.deadline());
         endpoints.push({ endpoint, hash: await session.raw.maintenance.hashKV({ revision }, options) });
       } catch (error) {

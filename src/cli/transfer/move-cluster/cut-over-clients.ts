@@ -109,10 +109,7 @@ async function tryClient(
   const tls = { ca: { file: cacert }, cert: { file: cert }, key: { file: key }, serverName: host };
   // A member that has never started has no URL.
   for (const url of [...urls.values()].filter((one) => one !== undefined)) {
-    await refuseOtherStore(session, url, {
-      needsProof: false,
-      advice: "list every member's own address in the destination",
-    });
+    await refuseOtherStore(session, url);
     await using client = createClient({ endpoints: url.replace(/^http:/, "https:"), tls, log: () => {} });
     const { auth } = client.raw;
     try {

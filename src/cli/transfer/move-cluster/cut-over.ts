@@ -11,7 +11,6 @@ import {
   movedId,
 } from "../../../../proto/status.js";
 import { errorText } from "../../../admin/error-text.js";
-import { ignoreError } from "../../../admin/ignore-error.js";
 import { giveUpAdvice } from "../../../admin/transfer/fence.js";
 import { type Alarms, Fence } from "../../../admin/transfer/fence-calls.js";
 import { sleep, unlessAborted } from "../../../base/async/abort.js";
@@ -26,7 +25,7 @@ import { moveErrorText, restartAdvice } from "./move-errors.js";
 import { type Move, NotACopy, successorLease } from "./moving-cluster.js";
 import { isLocked } from "./replay-lock.js";
 import type { RevisionMirror } from "./revision-mirror.js";
-import { checkSourceFence, guardReason, type SourceFence } from "./source-fence.js";
+import { checkSourceFence, fullSource, guardReason, type SourceFence } from "./source-fence.js";
 
 export interface CutOverPlan extends AccessPlan {
   readonly trustsClients: boolean;
@@ -69,6 +68,7 @@ export class CutOver {
   private stage: "open" | "fenced" | "moved" = "open";
   /** Whether this process mirrors, because no other does. */
   private mirrors = false;
+  private hasAnnounced = false;
   private raising: Promise<void> | undefined;
   private pauseReports: NodeJS.Timeout | undefined;
   private readonly ended = new AbortController();
@@ -200,10 +200,11 @@ export class CutOver {
     // The mirror may have ended while the user read the plan.
     if (!this.mirrors && !(await isLocked(destination, mirrorLockId)))
       throw new Failure(ExitCode.Error, "the mirror has ended");
-    if (!kind.seals) await this.announceFence();
+    const isAnnounced = !kind.seals && (await this.announceFence());
     const startedMs = performance.now();
     this.pauseReports = setInterval(() => this.reportPause(startedMs), pauseReportMs).unref();
     await this.raise("fenced", () => source.fence.raise(this.fence, kind.isFragile));
+    if (isAnnounced) await this.checkNotice();
     const revision = await source.revision();
     await this.reach(revision);
     await this.settleLeases("under the fence");
@@ -221,10 +222,25 @@ export class CutOver {
     return { revision, pauseMs: performance.now() - startedMs };
   }
 
-  /** A source that is full or already fenced grants no lease. Its clients then notice the fence at their next write. */
-  private async announceFence(): Promise<void> {
-    await ignoreError(ignoreError(this.move.source.mark(fenceNoticeId, noticeTtlSeconds), "NoSpace"), "Corrupt");
+  /** Returns false if the source is already fenced, and so grants no lease. */
+  private async announceFence(): Promise<boolean> {
+    const { source } = this.move;
+    this.hasAnnounced = true;
+    try {
+      await source.mark(fenceNoticeId, noticeTtlSeconds);
+    } catch (error) {
+      if (isEtcdError(error, "Corrupt")) return false;
+      throw isEtcdError(error, "NoSpace") ? fullSource() : error;
+    }
     await sleep(fenceNoticeMs, this.ended.signal);
+    return true;
+  }
+
+  /** The notice may have expired, or another run may have withdrawn it. Neither can happen under the fence. */
+  private async checkNotice(): Promise<void> {
+    const { source } = this.move;
+    if ((await source.raw.lease.leaseTimeToLive({ ID: fenceNoticeId }, source.call())).grantedTTL === 0n)
+      throw new Failure(ExitCode.Error, "the notice for the source's clients ended before the fence was raised");
   }
 
   private settleLeases(when: "before the fence" | "under the fence"): Promise<void> {
@@ -305,7 +321,7 @@ export class CutOver {
     if (this.stage === "fenced") {
       const problem = await this.lift();
       if (problem !== undefined) return this.stillFenced(failure, problem);
-    }
+    } else if (this.hasAnnounced && others !== undefined) await this.move.source.fence.withdrawNotice();
     if (others === undefined)
       return this.withAdvice(
         failure,

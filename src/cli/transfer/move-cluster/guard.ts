@@ -27,6 +27,8 @@ interface OldLease {
   isAlive: boolean;
   /** When the lease would expire without a renewal, and how often it has been extended, within one Raft term. */
   expiry?: { readonly atMs: number; readonly term: bigint; readonly extensions: number };
+  /** False if the copy has ended. */
+  hasCopy?: boolean;
   /** Whether a client has renewed the lease since the cutover, and it has not run out since. */
   isRenewed: boolean;
   /** The expiry when the copy was found to have ended. */
@@ -162,11 +164,15 @@ export class Guard {
   /** `doctor` finds a forgotten guard by its lock and its marks. */
   private async showAtDestination(): Promise<undefined> {
     const { marks } = this;
-    const named = this.alive().slice(0, namedLeasesMax);
+    const named = this.guarded().slice(0, namedLeasesMax);
     for (const [id, mark] of marks) if (!named.includes(id) && marks.delete(id)) await mark.release();
     for (const id of named)
       if (!marks.has(id)) marks.set(id, new ReplayLock(this.move.destination, guardedLeaseId(id)));
     for (const lock of [this.lock, ...marks.values()]) if (!lock.isHeld) await lock.tryTake();
+  }
+
+  private guarded(): bigint[] {
+    return this.alive().filter((id) => this.leases.get(id)?.hasCopy !== false);
   }
 
   private alive(): bigint[] {
@@ -183,7 +189,8 @@ export class Guard {
       // A member that is not the leader yet reports a TTL of centuries.
       if (header?.clusterId !== clusterId || TTL > grantedTTL + 3_600n) return;
       observe(lease, { ttlMs: Number(TTL) * 1_000, term: header.raftTerm, askedMs });
-      if (await this.mirror.leases.keep(ID, lease.isAlive)) return;
+      lease.hasCopy = await this.mirror.leases.keep(ID, lease.isAlive);
+      if (lease.hasCopy) return;
       // A client that has been switched may have revoked the copy itself, and then renews the original no more.
       const expiresMs = lease.expiry?.atMs ?? 0;
       if (lease.isRenewed && expiresMs > (lease.uncopiedExpiryMs ??= expiresMs))
@@ -219,13 +226,12 @@ export class Guard {
       await sleep(reportMs, signal);
       if (signal.aborted) return "";
       const renewed = [...this.leases].flatMap(([id, { isRenewed }]) => (isRenewed ? [hexId(id)] : []));
-      const alive = this.alive().map(hexId);
+      const alive = this.guarded().map(hexId);
       const [running, unknown] = [old.with("running"), old.with("unknown")];
       const lines = [
-        alive.length > 0 &&
-          `Keeping ${formatCount(alive.length, "lease")} alive: ${alive.slice(0, namedLeasesMax).join(" ")}`,
+        alive.length > 0 && `Keeping ${formatCount(alive.length, "lease")} alive: ${firstOf(alive)}`,
         renewed.length > 0 &&
-          `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${renewed.slice(0, namedLeasesMax).join(" ")}`,
+          `Switch the clients that still renew ${formatCount(renewed.length, "lease")} at the old cluster: ${firstOf(renewed)}`,
         running.length > 0 && `Stop the old members at ${running.join(" ")}`,
         unknown.length > 0 && `No response from ${unknown.join(" ")}. Once all old members are stopped, press Ctrl-C.`,
         old.areGone && "No old member is running. Once none can start again, press Ctrl-C.",
@@ -248,6 +254,13 @@ function observe(lease: OldLease, { ttlMs, term, askedMs }: { ttlMs: number; ter
     lease.expiry = { atMs: performance.now() + ttlMs + 1_000, term, extensions: (before?.extensions ?? -1) + 1 };
   lease.isAlive = ttlMs > 0;
   lease.isRenewed = lease.isAlive && (lease.isRenewed || (lease.expiry?.extensions ?? 0) >= 2);
+}
+
+function firstOf(ids: readonly string[]): string {
+  return (
+    ids.slice(0, namedLeasesMax).join(" ") +
+    (ids.length > namedLeasesMax ? ` and ${ids.length - namedLeasesMax} more` : "")
+  );
 }
 
 function lostWrites(when: string): string {

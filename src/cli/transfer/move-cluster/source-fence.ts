@@ -11,11 +11,9 @@ export interface SourceFence {
   readonly seals: boolean;
   /** Whether it may run etcd 3.4 or 3.5. */
   readonly isFragile: boolean;
-  /** Whether it has a NOSPACE alarm of its own. */
-  readonly isFull: boolean;
 }
 
-/** Throws Failure if the fence would switch off permission checks. */
+/** Throws Failure if the fence would switch off permission checks, or go unnoticed. */
 export async function checkSourceFence(
   source: MovingCluster,
   { others }: Alarms,
@@ -27,7 +25,15 @@ export async function checkSourceFence(
       ExitCode.Error,
       "while etcd before 3.5.36 has an alarm, any client can manage its users and roles, and so read its data. Upgrade the source and list all its members in --endpoints, or pass --trusted-clients if only trusted clients can reach it until it is stopped.",
     );
-  return { seals, isFragile, isFull: others.some(({ alarm }) => alarm === AlarmType.NOSPACE) };
+  if (!seals && others.some(({ alarm }) => alarm === AlarmType.NOSPACE)) throw fullSource();
+  return { seals, isFragile };
+}
+
+export function fullSource(): Failure {
+  return new Failure(
+    ExitCode.Error,
+    "the source has a NOSPACE alarm, so its clients cannot be notified of the fence, and would read old data. Free space or raise --quota-backend-bytes, and run 'litectl alarm disarm' at the source.",
+  );
 }
 
 /** Whether every member is known to keep its permission checks under an alarm. Each member applies requests by itself. */
@@ -46,11 +52,7 @@ async function checksPermissions(source: MovingCluster): Promise<boolean> {
 }
 
 /** Returns why the source needs a guard after the cutover, if it does. */
-export async function guardReason(
-  source: MovingCluster,
-  { seals, isFragile, isFull }: SourceFence,
-): Promise<string | undefined> {
-  if (isFragile && isFull) return "the source has a NOSPACE alarm, and disarming it would open the fence";
+export async function guardReason(source: MovingCluster, { seals }: SourceFence): Promise<string | undefined> {
   return !seals && (await source.leases()).length > 0
     ? "the source has leases, which it renews despite the fence"
     : undefined;
