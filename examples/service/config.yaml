@@ -1,2 +1,2 @@
 perMinute: 3
-digestSeconds: 3600
+digestSeconds: 86400

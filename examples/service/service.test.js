@@ -1,5 +1,4 @@
 /** Tests of the service. Run them with `npx vitest run`. */
-import { leader } from "litecd/concurrency";
 import { startTestServer } from "litecd/testing";
 import { afterAll, beforeEach, expect, it, onTestFinished } from "vitest";
 import { startService } from "./service.mjs";
@@ -36,6 +35,15 @@ it("shares the rate limit between instances, and delivers each accepted mail", a
   await expect.poll(async () => (await sent()).filter(({ value }) => value === "hello"), soon).toHaveLength(3);
 });
 
+it("delivers a delayed mail after a later one", async () => {
+  const service = await start("one");
+  await service.send("bob", { ...mail, text: "delayed", delaySeconds: 2 });
+  await service.send("bob", mail);
+  await expect.poll(sent, soon).toHaveLength(2);
+  const inOrder = (await sent()).toSorted((one, other) => Number(one.createRevision - other.createRevision));
+  expect(inOrder.map(({ value }) => value)).toEqual(["hello", "delayed"]);
+});
+
 it("follows a change of the configuration", async () => {
   const service = await start("one");
   for (const expected of [true, true, true, false]) expect(await service.send("bob", mail)).toBe(expected);
@@ -43,10 +51,9 @@ it("follows a change of the configuration", async () => {
   await expect.poll(() => service.send("bob", mail), soon).toBe(true);
 });
 
-it("hands the schedule over, and lists only the running instances", async () => {
+it("keeps the schedule going, and lists only the running instances", async () => {
   await client.put("mail/config/digestSeconds", "0.2");
   const first = await start("one");
-  await expect.poll(async () => (await leader(client, "mail/scheduler"))?.value, soon).toBe("one:80");
   await start("other");
   await expect.poll(async () => (await sent()).at(-1)?.value, soon).toBe("running in one, other");
   await first.stop();

@@ -11,6 +11,10 @@ export interface ViewInternals<Leases> {
   readonly leases: Leases;
   /** The view's full key prefix, including the prefixes of enclosing namespaces. Empty if the view has no namespace. */
   readonly prefix: Uint8Array;
+  /** The client's `name` option. */
+  readonly name?: string | undefined;
+  /** Aborts when the client is closed. */
+  readonly closing?: AbortSignal | undefined;
 }
 
 /** Returns the leases and key prefix of a view. Throws a TypeError if `view` is not a view. */
@@ -22,5 +26,5 @@ export function getViewInternals<Leases>(view: object): ViewInternals<Leases> {
   if (leases === undefined) {
     throw new TypeError("the first argument must be a client from createClient(), or the result of client.namespace()");
   }
-  return { leases, prefix: internals?.prefix ?? new Uint8Array() };
+  return { ...internals, leases, prefix: internals?.prefix ?? new Uint8Array() };
 }

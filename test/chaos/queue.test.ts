@@ -105,7 +105,7 @@ it.each(runs)(
       state.isAdding = false;
     }
     await adding;
-    await expect.poll(() => queue.size(), soon).toEqual({ pending: 0, dead: 0 });
+    await expect.poll(() => queue.size(), soon).toMatchObject({ pending: 0, dead: 0 });
 
     const { kvs } = await client.list({ prefix: "results/" });
     expect(kvs.map(({ key }) => Number(key.split("/")[1])).toSorted((a, b) => a - b)).toEqual([

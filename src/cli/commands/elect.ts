@@ -7,7 +7,7 @@ import { abortOnInterrupt } from "../../base/signals.js";
 import type { Codec } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
-import { Holder } from "../lock/holder.js";
+import { Holder, reportWait } from "../lock/holder.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 
@@ -43,9 +43,11 @@ async function campaign(session: Session, name: Uint8Array, proposal: Uint8Array
   await using holder = new Holder(await session.client.leases.grant(sessionTtl, noDeadline));
   const { lease, signal } = holder;
   const expired = "elect: session expired";
-  const held = await campaignIn(session.client, name, proposal, { lease, signal }).catch((error: unknown) => {
-    throw lease.signal.aborted || isKeyDeleted(error) ? new Failure(ExitCode.Error, expired) : error;
-  });
+  const held = await campaignIn(session.client, name, proposal, { lease, signal }, reportWait).catch(
+    (error: unknown) => {
+      throw lease.signal.aborted || isKeyDeleted(error) ? new Failure(ExitCode.Error, expired) : error;
+    },
+  );
   await holder.holdUntilInterrupted(session, held, expired);
 }
 

@@ -7,7 +7,7 @@ import type { Held } from "../../client/concurrency/types.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { duration, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
-import { Holder } from "../lock/holder.js";
+import { Holder, reportWait } from "../lock/holder.js";
 import type { Session } from "../session/session.js";
 
 /** Lease TTL in seconds if `--ttl` is not positive. */
@@ -20,6 +20,7 @@ export default class Lock extends BaseCommand<typeof Lock> {
     "The command gets litectl's standard input and signals, and ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.\n\n" +
     "If the lock is lost, or its lease cannot be renewed, the command and its children get SIGTERM, and then SIGKILL before\n" +
     "the lease can expire. Raise --ttl for a command that must survive a longer outage.\n\n" +
+    "'litectl locks' shows holders and waiters by their host, process and LITECTL_CLIENT_NAME.\n" +
     "The exit code is that of the command, 1 if the lock was lost, or 75 if --wait expires first.";
   static override usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   static override category = "concurrency";
@@ -55,7 +56,9 @@ export default class Lock extends BaseCommand<typeof Lock> {
     );
     await using holder = new Holder(lease);
     const { held, revision } = await acquire(session, byteTextToBytes(name), holder, endMs);
-    if (command.length === 0) return await holder.holdUntilInterrupted(session, held, "session expired");
+    // The keys of etcdctl's locks have no value.
+    if (command.length === 0)
+      return await holder.holdUntilInterrupted(session, held, "session expired", !process.stdout.isTTY);
     const { runWhileHeld } = await import("../lock/run-while-held.js");
     // After an outage during the wait, the lease may be so close to its end that the command would be stopped at once.
     if (lease.remainingMs < lease.ttl * 500) await lease.refresh({ ...session.deadline(), signal: holder.signal });
@@ -85,24 +88,31 @@ async function acquire(
 ): Promise<{ held: Held; revision: bigint }> {
   const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
   const { claimLock, tryLock } = await import("../../client/concurrency/lock.js");
-  const busy = new Failure(ExitCode.LockBusy, "the lock is held by another client; raise --wait to wait longer");
+  const holder = async () => (await import("../lock/list-locks.js")).describeHolder(session, name);
+  const busy = async () =>
+    new Failure(ExitCode.LockBusy, `the lock is held by another client${await holder()}; raise --wait to wait longer`);
   let isBusy = false;
   try {
     // The first attempt distinguishes a busy lock from a server that does not respond.
     if (Number.isFinite(endMs)) {
       const held = await tryLock(session.client, name, { lease, signal, ...requestDeadline(session, endMs) });
       if (held !== undefined) return { held, revision: held.fencingToken };
-      if (performance.now() >= endMs) throw busy;
+      if (performance.now() >= endMs) throw await busy();
       isBusy = true;
     }
-    const held = await claimLock(session.client, name, {
-      lease,
-      signal,
-      timeoutMs: Math.max(0, endMs - performance.now()),
-    });
+    const held = await claimLock(
+      session.client,
+      name,
+      {
+        lease,
+        signal,
+        timeoutMs: Math.max(0, endMs - performance.now()),
+      },
+      reportWait,
+    );
     return { held, revision: held.acquiredRevision };
   } catch (error) {
-    if (isBusy && session.isError(error, "TimedOut")) throw busy;
+    if (isBusy && session.isError(error, "TimedOut")) throw await busy();
     throw lease.signal.aborted || isKeyDeleted(error)
       ? new Failure(ExitCode.Error, status.MutexSessionExpired.message)
       : error;

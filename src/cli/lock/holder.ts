@@ -22,11 +22,12 @@ export class Holder implements AsyncDisposable {
   }
 
   /** Prints the key, and releases it on a signal. Throws Failure with `lostText` if the key or its lease is lost first. */
-  async holdUntilInterrupted(session: Session, held: Held, lostText: string): Promise<void> {
+  async holdUntilInterrupted(session: Session, held: Held, lostText: string, hidesValue = false): Promise<void> {
     const signal = AbortSignal.any([this.signal, held.signal]);
     try {
       const response = await session.raw.kv.range({ key: held.keyBytes }, { ...noDeadline, signal });
-      if (response.kvs.length > 0) await session.print({ kind: "range", response });
+      const kvs = response.kvs.map((kv) => (hidesValue ? { ...kv, value: new Uint8Array() } : kv));
+      if (kvs.length > 0) await session.print({ kind: "range", response: { ...response, kvs } });
     } catch (error) {
       if (!signal.aborted) throw error;
     }
@@ -53,4 +54,9 @@ export class Holder implements AsyncDisposable {
         await writeError(`Warning: could not revoke the lease; others may wait until it expires in ${lease.ttl} s`);
     });
   }
+}
+
+/** Prints why a wait for a lock or an election takes long. */
+export function reportWait({ message }: Error): void {
+  void writeError(`Warning: ${message}`);
 }

@@ -29,6 +29,7 @@ import {
   type Session,
   type UnlockLocal,
 } from "./lease-session.js";
+import { errorReporter } from "./report-error.js";
 import type { Held, LockOptions } from "./types.js";
 import { keyToString, knownLockOptions, WaitScope } from "./wait-scope.js";
 
@@ -52,6 +53,8 @@ export interface ClaimSpec<C extends Claim> {
    * - "reject": fail without rejoining or retrying.
    */
   readonly onOutage: "wait" | "requeue" | "reject";
+  /** Receives the reasons for a long wait. By default, they are logged or become process warnings. */
+  readonly report?: ((error: Error) => void) | undefined;
   keyFor(lease: Lease): Key;
   make(parts: ClaimParts): C;
   /**
@@ -69,7 +72,7 @@ export interface ClaimSpec<C extends Claim> {
  */
 export async function acquire<C extends Claim>(client: Kv, spec: ClaimSpec<C>, options: LockOptions): Promise<C> {
   knownLockOptions.check(options);
-  const scope = new WaitScope(spec.what, options);
+  const scope = new WaitScope(spec.what, options, spec.report ?? errorReporter(client, spec.what, undefined));
   try {
     let session = await (spec.onOutage === "wait" ? awaitSession : openSession)(client, options, scope);
     for (;;) {
@@ -94,7 +97,7 @@ async function acquireInSession<C extends Claim>(
   spec: ClaimSpec<C>,
   outerScope: WaitScope,
 ): Promise<C> {
-  const scope = new WaitScope(spec.what, {});
+  const scope = outerScope.sibling();
   try {
     scope.abortOn(outerScope.signal);
     scope.abortOn(session.lease.signal);

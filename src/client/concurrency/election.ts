@@ -18,7 +18,7 @@ import {
 } from "../index.js";
 import { acquire, Claim, LockLostError } from "./claim.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
-import { waitInQueue } from "./wait-queue.js";
+import { isOfQueue, oldestClaim, scanClaims, waitInQueue } from "./wait-queue.js";
 import { allUnder, keyIdentity, keyToString, keyUnder, textView } from "./wait-scope.js";
 
 /**
@@ -35,15 +35,22 @@ export function campaign(
 }
 
 /** Like `campaign`, but also accepts a value that is not UTF-8, for `litectl elect`. */
-export function campaignIn(kv: Kv, election: Name, value: string | Bytes, options: LockOptions): Promise<Leadership> {
+export function campaignIn(
+  kv: Kv,
+  election: Name,
+  value: string | Bytes,
+  options: LockOptions,
+  report?: (error: Error) => void,
+): Promise<Leadership> {
   return acquire<LeadershipClaim>(
     kv,
     {
       what: `campaign ${keyToString(election)}`,
-      wait: (claim, scope) => waitInQueue(kv, claim, { ahead: allUnder(election), permits: 1 }, scope),
+      wait: (claim, scope) => waitInQueue(kv, claim, { name: election, ahead: allUnder(election), permits: 1 }, scope),
       value,
       keyed: "lease",
       onOutage: "wait",
+      report,
       keyFor: (lease) => keyUnder(election, formatId(lease.id)),
       make: (parts) => new LeadershipClaim(parts),
       resume: (claim) => claim.proclaim(value),
@@ -58,7 +65,7 @@ export function leader(
   election: Name,
   options: ReadOptions = {},
 ): Promise<KeyValue<string> | undefined> {
-  return textView(client).first(allUnder(election), { ...options, by: "create" });
+  return oldestClaim(textView(client), election, options);
 }
 
 class LeadershipClaim extends Claim implements Leadership {
@@ -126,14 +133,14 @@ export async function* observeLeaderIn(
 ): AsyncGenerator<Observation> {
   let seen: KeyValue<string> | "nothing yet" | undefined = "nothing yet";
   for (;;) {
-    const { kvs, header } = await view.list(allUnder(election), options);
+    const { kvs, revision } = await scanClaims(view, election, allUnder(election), options);
     const candidates = new Map(kvs.map((kv) => [keyIdentity(kv.keyBytes), kv]));
     const now = oldestCandidate(candidates);
-    if (seen === "nothing yet" || !isSameLeader(seen, now)) yield { leader: (seen = now), revision: header.revision };
-    const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
+    if (seen === "nothing yet" || !isSameLeader(seen, now)) yield { leader: (seen = now), revision };
+    const watch = view.watch(allUnder(election), { ...options, from: revision + 1n });
     try {
       for await (const batch of watch) {
-        for (const observation of leadersAfterEachRevision(candidates, batch)) {
+        for (const observation of leadersAfterEachRevision(election, candidates, batch)) {
           if (isSameLeader(seen, observation.leader)) continue;
           seen = observation.leader;
           yield observation;
@@ -158,12 +165,13 @@ function isSameLeader(one: KeyValue<string> | undefined, other: KeyValue<string>
 
 /** Applies a batch to `candidates`, and yields the leader after each revision. */
 function* leadersAfterEachRevision(
+  election: Name,
   candidates: Map<string, KeyValue<string>>,
   { events }: WatchBatch<string>,
 ): Generator<Observation> {
   for (const [position, event] of events.entries()) {
-    if (event.type === "put") candidates.set(keyIdentity(event.kv.keyBytes), event.kv);
-    else candidates.delete(keyIdentity(event.keyBytes));
+    if (event.type === "delete") candidates.delete(keyIdentity(event.keyBytes));
+    else if (!isOfQueue(event.kv, election)) candidates.set(keyIdentity(event.kv.keyBytes), event.kv);
     const next = events[position + 1];
     const revision = eventRevision(event);
     if (next === undefined || eventRevision(next) !== revision) yield { leader: oldestCandidate(candidates), revision };

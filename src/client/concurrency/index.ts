@@ -20,8 +20,10 @@ export type {
   Queue,
   QueueOptions,
   QueueSize,
+  ScheduleOptions,
   WorkOptions,
 } from "./queue/types.js";
+export { NonRetryableError } from "./queue/types.js";
 export { type LeadOptions, runWhileLeading } from "./run-while-leading.js";
 export type { Isolation, StmEntry, StmOptions, StmTransaction } from "./stm.js";
 export { stm } from "./stm.js";

@@ -2,18 +2,22 @@
  * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions. It also provides an
  * in-process mutex, which makes lock holders with the same lease run one at a time.
  */
+import { hostname } from "node:os";
 import { onAbort } from "../../base/async/abort.js";
-import { conflictBackoffMs } from "../../base/async/timers.js";
 import { getViewInternals } from "../../base/client-internals.js";
 import { globalSingleton } from "../../base/global-singleton.js";
-import { logCallback, optionNames } from "../../base/option-names.js";
+import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type LogEntry } from "../index.js";
+import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases } from "../index.js";
 import type { LockOptions } from "./types.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";
 
 /** Default session TTL in seconds, the same as for `etcdctl lock`. If a holder dies, waiters stay blocked for up to this long. */
 const ttlDefault = 10;
+/** Timeout of a call that only saves others from waiting for a lease to expire. It must not hold up a shutdown. */
+export const cleanupMs = 2_000;
+
+let host: string | undefined;
 
 /** Options of `session`. */
 export interface SessionOptions {
@@ -56,18 +60,13 @@ export async function openSession(client: Kv, options: LockOptions, scope: WaitS
 }
 
 /** Like `openSession`, but keeps retrying while the cluster is unavailable. */
-export async function awaitSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
-  const log = Reflect.get(client, logCallback) as ((entry: LogEntry) => void) | undefined;
-  for (let attempts = 1; ; attempts++) {
-    try {
-      return await openSession(client, options, scope);
-    } catch (cause) {
-      if (scope.signal.aborted || !isEtcdError(cause) || !cause.retryable) throw cause;
-      if (attempts === 1)
-        log?.({ level: "warn", message: `${scope.what}: waiting for the cluster: ${cause.message}`, cause });
-      await scope.sleep(conflictBackoffMs(attempts));
-    }
-  }
+export function awaitSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
+  return scope.callWithRetry(() => openSession(client, options, scope));
+}
+
+/** Names this process, in the key of a lock or of a running job. */
+export function holderName(client: Kv<unknown>): string {
+  return `${getViewInternals(client).name ?? "node"} on ${(host ??= hostname())}, pid ${process.pid}`;
 }
 
 /**
@@ -97,7 +96,7 @@ export async function abandonLease(client: Kv<unknown>, lease: Lease): Promise<v
   lease.release();
   try {
     await getViewInternals<Leases>(client).leases.revoke(lease.id, {
-      timeoutMs: lease.ttl * 1000,
+      timeoutMs: cleanupMs,
       retry: "idempotent",
     });
   } catch (error) {

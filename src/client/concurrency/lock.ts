@@ -1,6 +1,6 @@
 /**
  * Mutexes, read-write locks and semaphores. A plain lock uses the same keys as Go's Mutex, `name/<lease id in hex>`, so it shares its queue
- * with `etcdctl lock` and the server's Lock service.
+ * with `etcdctl lock` and the server's Lock service. The key's value names the holder.
  *
  * A lock lasts only as long as its lease, and a process cannot reliably tell from its own clock whether the lease has expired. Use
  * `guard()` to make a write conditional on the lock.
@@ -8,11 +8,11 @@
 import { onAbort } from "../../base/async/abort.js";
 import { after, type Timer } from "../../base/async/timers.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
-import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
+import { cmp, formatId, isEtcdError, type Kv, type Lease } from "../index.js";
 import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from "./claim.js";
-import { openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";
+import { holderName, openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
-import { type WaitQueue, waitInQueue } from "./wait-queue.js";
+import { oldestClaim, type WaitQueue, waitInQueue } from "./wait-queue.js";
 import { allUnder, keyToString, keyUnder, knownLockOptions, textView, WaitScope } from "./wait-scope.js";
 
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
@@ -21,8 +21,8 @@ export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {})
 }
 
 /** Like `lock`, but returns the claim, from which `litectl lock` reads `acquiredRevision`. */
-export function claimLock(kv: Kv, name: Name, options: LockOptions): Promise<Claim> {
-  return acquire(kv, lockSpec(kv, name), options);
+export function claimLock(kv: Kv, name: Name, options: LockOptions, report?: (error: Error) => void): Promise<Claim> {
+  return acquire(kv, { ...lockSpec(kv, name), report }, options);
 }
 
 /** Acquires the lock if it has no holder and no waiters. Otherwise returns undefined without joining the queue. */
@@ -42,8 +42,11 @@ export async function tryLock(client: Kv<unknown>, name: Name, options: LockOpti
     if (unlockLocal === undefined) return undefined;
     const claim = new Claim({ client: kv, session, key, unlockLocal });
     const held = await withdrawOnFailure(claim, async () => {
-      const found = await claim.enter("", scope, [cmp.createRevision(allUnder(name)).equal(0n)]);
-      if (found === undefined) return false;
+      if ((await claim.enter(spec.value, scope, [cmp.createRevision(allUnder(name)).equal(0n)])) === undefined) {
+        // The keys in the way may be those of a work queue.
+        if (await isTaken(kv, name, scope)) return false;
+        await claim.enter(spec.value, scope);
+      }
       scope.abortOn(claim.signal);
       return isFirst(kv, claim, name, scope);
     });
@@ -58,8 +61,8 @@ export async function tryLock(client: Kv<unknown>, name: Name, options: LockOpti
 function lockSpec(client: Kv, name: Name): ClaimSpec<Claim> {
   return {
     what: `lock ${keyToString(name)}`,
-    wait: (claim, scope) => waitInQueue(client, claim, { ahead: allUnder(name), permits: 1 }, scope),
-    value: "",
+    wait: (claim, scope) => waitInQueue(client, claim, { name, ahead: allUnder(name), permits: 1 }, scope),
+    value: holderName(client),
     keyed: "lease",
     onOutage: "requeue",
     keyFor: (lease: Lease) => keyUnder(name, formatId(lease.id)),
@@ -70,15 +73,12 @@ function lockSpec(client: Kv, name: Name): ClaimSpec<Claim> {
 const noopUnlock: UnlockLocal = () => {};
 
 async function isTaken(client: Kv, name: Name, scope: WaitScope): Promise<boolean> {
-  const { kvs } = await scope.call((call) => client.list(allUnder(name), { ...call, limit: 1, keysOnly: true }));
-  return kvs.length > 0;
+  return (await scope.call((call) => oldestClaim(client, name, call))) !== undefined;
 }
 
 /** Whether the claim's key is the oldest in the queue. A claim that reused an existing key may be queued behind other keys. */
 async function isFirst(client: Kv, claim: Claim, name: Name, scope: WaitScope): Promise<boolean> {
-  const oldest = op.get(allUnder(name), { limit: 1, keysOnly: true, sort: { by: "create" } });
-  const result = await scope.callWithRetry((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
-  return result.results[0]?.kvs[0]?.createRevision === claim.fencingToken;
+  return (await scope.callWithRetry((call) => oldestClaim(client, name, call)))?.createRevision === claim.fencingToken;
 }
 
 /**
@@ -198,9 +198,9 @@ function acquireWithOwnKey(
       what,
       wait: async (claim, scope) => {
         // No key can get ahead later, so the ranges can be awaited one after another.
-        for (const range of ahead) await waitInQueue(client, claim, { ahead: range, permits }, scope);
+        for (const range of ahead) await waitInQueue(client, claim, { name, ahead: range, permits }, scope);
       },
-      value: "",
+      value: holderName(client),
       keyed: "claim",
       onOutage: "requeue",
       keyFor: (lease) => keyUnder(name, `${part}${formatId(lease.id)}-${unique}`),

@@ -3,11 +3,11 @@ import { linkSignals, onAbort, sleep } from "../../base/async/abort.js";
 import { after, type Timer } from "../../base/async/timers.js";
 import { optionNames } from "../../base/option-names.js";
 import { isEtcdError, type Kv } from "../index.js";
-import { campaign } from "./election.js";
-import { abandonLease } from "./lease-session.js";
+import { campaignIn } from "./election.js";
+import { abandonLease, cleanupMs } from "./lease-session.js";
 import { errorReporter, pauseAfterErrorMs } from "./report-error.js";
 import type { Leadership, Name } from "./types.js";
-import { keyToString } from "./wait-scope.js";
+import { keyToString, textView } from "./wait-scope.js";
 
 /** Options of `runWhileLeading`. */
 export interface LeadOptions {
@@ -17,7 +17,7 @@ export interface LeadOptions {
   readonly ttl?: number | undefined;
   /** Stops the campaign and the work. */
   readonly signal?: AbortSignal | undefined;
-  /** Called if `work` fails, or ignores its signal for a whole TTL. By default, the error is logged or becomes a process warning. */
+  /** Called if `work` fails or ignores its signal for a whole TTL, and while the campaign waits for the cluster. By default, the error is logged or becomes a process warning. */
   readonly onError?: ((error: Error) => void) | undefined;
 }
 
@@ -45,7 +45,7 @@ export async function runWhileLeading(
   while (!isStopped()) {
     let leadership: Leadership;
     try {
-      leadership = await campaign(client, election, value, { ttl, signal: stop });
+      leadership = await campaignIn(textView(client), election, value, { ttl, signal: stop }, report);
     } catch (error) {
       if (isStopped() || isEtcdError(error, "ClientClosed")) return;
       if (!isEtcdError(error, "LockLost") && !isEtcdError(error, "LeaseLost")) throw error;
@@ -54,8 +54,8 @@ export async function runWhileLeading(
     }
     const hasFailed = await lead(leadership, work, { stop, report });
     await abandonLease(client, leadership.lease);
-    // The key is gone or will expire, so this only stops its watch.
-    await leadership.release();
+    // The key is gone or will expire, so this only has to stop its watch.
+    await leadership.release({ timeoutMs: cleanupMs }).catch(() => {});
     if (hasFailed) await sleep(pauseAfterErrorMs, stop);
   }
 }

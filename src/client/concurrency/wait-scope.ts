@@ -4,9 +4,10 @@
  * elections, barriers and STM.
  */
 import { onAbort, sleep } from "../../base/async/abort.js";
-import { timerMsMax } from "../../base/async/timers.js";
+import { after, timerMsMax } from "../../base/async/timers.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
+import { isTemporary, silentMsMax, waitReporter } from "../../base/warnings.js";
 import {
   EtcdError,
   isEtcdError,
@@ -22,6 +23,7 @@ import type { LockOptions, Name } from "./types.js";
 
 /** Maximum delay between retries. Each delay is a random fraction of this value. */
 const retryDelayMsMax = 250;
+const alarmDelayMsMax = 2_000;
 
 const statusCancelled = 1;
 const statusDeadline = 4;
@@ -34,6 +36,12 @@ export interface Patience {
   readonly timeoutMs?: number | undefined;
 }
 
+/** The options of one call during a wait. */
+export interface Call {
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+}
+
 const waitOptionNames = ["signal", "timeoutMs"] as const;
 /** Validates the options of a function that uses a lease, such as `lock`. */
 export const knownLockOptions = optionNames<LockOptions>()("the call", [...waitOptionNames, "lease", "ttl"]);
@@ -42,15 +50,19 @@ export const knownWaitOptions = optionNames<Patience>()("the call", waitOptionNa
 
 export class WaitScope {
   readonly what: string;
+  readonly report: ((error: Error) => void) | undefined;
+  private readonly onWait: ((cause?: Error) => void) | undefined;
   private readonly deadlineMs: number;
   private readonly options: Patience;
   private readonly controller = new AbortController();
   private readonly unsubscribes: (() => void)[] = [];
   private timer: NodeJS.Timeout | undefined;
 
-  /** `what` is the prefix of error messages. The caller must call `dispose`. */
-  constructor(what: string, options: Patience) {
+  /** `what` is the prefix of error messages. With `report`, the wait also outlasts alarms. The caller must call `dispose`. */
+  constructor(what: string, options: Patience, report?: (error: Error) => void) {
     this.what = what;
+    this.report = report;
+    this.onWait = report && waitReporter(report);
     this.options = options;
     this.deadlineMs = performance.now() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
     const { signal } = options;
@@ -81,19 +93,43 @@ export class WaitScope {
   }
 
   /** Makes an idempotent call, and retries until it succeeds, fails with a non-retryable error, or the wait ends. */
-  async callWithRetry<T>(make: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>): Promise<T> {
-    for (;;) {
-      try {
-        return await this.call((options) => make({ timeoutMs: Number.POSITIVE_INFINITY, ...options }));
-      } catch (error) {
-        if (this.signal.aborted || !isEtcdError(error) || !error.retryable) throw error;
-        await this.sleep(Math.random() * retryDelayMsMax);
+  async callWithRetry<T>(make: (options: Call) => Promise<T>): Promise<T> {
+    const [{ onWait }, startMs] = [this, performance.now()];
+    let failure: EtcdError | undefined;
+    const overdue = onWait && after(silentMsMax, () => onWait(failure)).unref();
+    try {
+      for (;;) {
+        try {
+          return await this.call((options) => make({ timeoutMs: Number.POSITIVE_INFINITY, ...options }));
+        } catch (error) {
+          if (this.signal.aborted || !isEtcdError(error) || !(onWait ? isTemporary(error) : error.retryable))
+            throw error;
+          failure = error;
+          if (!error.retryable || performance.now() - startMs > silentMsMax) onWait?.(error);
+          await this.sleep(Math.random() * (error.retryable ? retryDelayMsMax : alarmDelayMsMax));
+        }
       }
+    } finally {
+      overdue?.cancel();
     }
   }
 
+  /** Options for a watch that fails with "TimedOut" in an outage, so that its owner can report the wait. */
+  get watchOptions(): Call & { readonly maxDisconnectedMs: number } {
+    return { signal: this.signal, timeoutMs: silentMsMax, maxDisconnectedMs: silentMsMax };
+  }
+
+  reportWait(cause: Error): void {
+    this.onWait?.(cause);
+  }
+
+  /** Returns a scope that shares only the reports with this one. */
+  sibling(): WaitScope {
+    return Object.assign(new WaitScope(this.what, {}, this.report), { onWait: this.onWait });
+  }
+
   /**
-   * Reads a watch until `isDone` returns true, and closes the watch. Also returns if the watched history is no longer available, because
+   * Reads a watch until `isDone` returns true, and closes the watch. Also returns if the watched history is no longer available or the watch times out, because
    * a change may have been missed. The watch must have been created with this scope's signal.
    */
   async watchUntil(watch: Watch<string>, isDone: (events: readonly WatchEvent<string>[]) => boolean): Promise<void> {
@@ -101,7 +137,8 @@ export class WaitScope {
       for await (const { events } of watch) if (isDone(events)) return;
     } catch (error) {
       throwIfAborted(this.signal);
-      if (!isHistoryGone(error)) throw error;
+      if (isEtcdError(error, "TimedOut")) this.reportWait(error);
+      else if (!isHistoryGone(error)) throw error;
     } finally {
       await watch.close();
     }

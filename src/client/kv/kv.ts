@@ -104,7 +104,13 @@ export class KvView<V> implements Kv<V> {
   }
 
   get [viewInternals](): ViewInternals<Leases> {
-    return { leases: this.shared().leases, prefix: fullKey(this.calls, new Uint8Array()) };
+    const { settings, closing } = this.calls.context;
+    return {
+      leases: this.shared().leases,
+      prefix: fullKey(this.calls, new Uint8Array()),
+      name: settings.name,
+      closing,
+    };
   }
 
   get [logCallback](): (entry: LogEntry) => void {

@@ -6,6 +6,7 @@
 import { onAbort, sleep } from "../../base/async/abort.js";
 import { getViewInternals } from "../../base/client-internals.js";
 import { optionNames } from "../../base/option-names.js";
+import { isTemporary, waitWarner } from "../../base/warnings.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";
 import { abortedByCaller } from "../calls/call-errors.js";
 import type { CallOptions } from "../calls/options.js";
@@ -149,14 +150,16 @@ class KeyRegistration implements Registration {
   }
 
   private async run(): Promise<void> {
+    const reportWait = waitWarner(this.client, `registration of ${Buffer.from(keyBytes(this.key)).toString()}`);
     while (!this.closer.signal.aborted) {
       await this.waitForChange();
       if (this.closer.signal.aborted) break;
       try {
         await this.register();
       } catch (error) {
-        if (isRetryable(error)) await sleep(Math.random() * pauseMs, this.closer.signal);
-        else this.stop(error);
+        if (!isRetryable(error)) this.stop(error);
+        else if (isTemporary(error)) reportWait(error);
+        await sleep(Math.random() * pauseMs, this.closer.signal);
       }
     }
     await this.revokeLease();
@@ -210,7 +213,7 @@ class KeyRegistration implements Registration {
 }
 
 /** Whether a retry may succeed. False after a permanent rejection or once the client is closed. */
-function isRetryable(error: unknown): boolean {
+function isRetryable(error: unknown): error is EtcdError {
   if (!isEtcdError(error) || error.code === "ClientClosed") return false;
-  return error.retryable || error.code === "LeaseLost" || error.code === "LeaseNotFound";
+  return isTemporary(error) || error.code === "LeaseLost" || error.code === "LeaseNotFound";
 }

@@ -7,6 +7,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { sleep } from "../../base/async/abort.js";
 import { isOpenEnd, prefixEnd } from "../../base/keys/keys.js";
+import { silentMsMax, waitWarner } from "../../base/warnings.js";
 import {
   type Bytes,
   ConflictError,
@@ -24,11 +25,6 @@ import type { MirrorOptions } from "./types.js";
 
 /** Delay between attempts while the destination is failing. */
 const retryMs = 500;
-/**
- * Errors that are not retried. The failed write may still have been applied. If so, the next run of the mirror detects that from the
- * checkpoint.
- */
-const finalErrors: ReadonlySet<string> = new Set(["ClientClosed", "Corrupt", "NoSpace"]);
 
 interface DestinationParts {
   readonly kv: Kv<Bytes>;
@@ -42,6 +38,7 @@ export class Destination {
   private readonly of: string;
   private readonly options: MirrorOptions;
   private readonly run = randomUUID();
+  private readonly reportWait: (cause: Error) => void;
   private steps = 0;
   /** The last seen mod revision of the checkpoint key, or 0n if the key does not exist. */
   private modRevision = 0n;
@@ -51,6 +48,7 @@ export class Destination {
     this.kv = kv;
     this.of = of;
     this.options = options;
+    this.reportWait = waitWarner(kv, "mirror");
   }
 
   /** Reads the position at which an earlier run stopped. Throws a TypeError if that run had a different source or prefixes. */
@@ -110,10 +108,11 @@ export class Destination {
       try {
         return await attempt();
       } catch (error) {
-        if (!isEtcdError(error) || signal?.aborted === true || finalErrors.has(error.code)) throw error;
+        if (!isEtcdError(error) || signal?.aborted === true || error.code === "ClientClosed") throw error;
         // A write with an unknown outcome is safe to retry, because the retry's compare fails if the write was applied.
         if (!error.retryable && error.outcome === "not-applied") throw error;
         if (performance.now() - startMs >= maxDisconnectedMs) throw error;
+        if (!error.retryable || performance.now() - startMs > silentMsMax) this.reportWait(error);
         // If the signal aborts during the wait, the next attempt rejects with the client's abort error.
         await sleep(retryMs, signal);
       }

@@ -4,35 +4,26 @@ import { z } from "zod";
 import { mapConcurrently } from "../../../src/base/async/map-concurrently.js";
 import { aborted } from "../../../src/base/signals.js";
 import {
+  campaign,
   createQueue,
   type Job,
   leader,
+  lock,
+  observeLeader,
   type Queue,
+  readLock,
   runWhileLeading,
-  type WorkOptions,
+  semaphore,
+  tryLock,
 } from "../../../src/client/concurrency/index.js";
 import { cmp, createClient, op, utf8 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { type Fixture, onTargets } from "./on-targets.js";
+import { counts, drained, numbers, soon, start } from "./queue-workers.js";
 
-const soon = { timeout: 20_000, interval: 20 };
-const numbers = (count: number) => Array.from({ length: count }, (_, at) => at);
 const fail = (message: string): never => {
   throw new Error(message);
 };
-
-/** Runs workers until `stop` or the end of the test. */
-function start<T>(queue: Pick<Queue<T>, "work">, handler: (job: Job<T>) => unknown, options: WorkOptions = {}) {
-  const stopping = new AbortController();
-  const errors: Error[] = [];
-  const running = queue.work(handler, { signal: stopping.signal, onError: (error) => errors.push(error), ...options });
-  const stop = () => (stopping.abort(), running);
-  onTestFinished(stop);
-  return { errors, stop, running };
-}
-
-const drained = (queue: Pick<Queue<unknown>, "size">, dead = 0) =>
-  expect.poll(() => queue.size(), soon).toEqual({ pending: 0, dead });
 
 async function behindProxy({ server }: Fixture) {
   const proxy = await startTcpProxy(server.endpoint);
@@ -81,7 +72,7 @@ onTargets("queue", (fixture) => {
     await drained(queue);
     expect(await queue.add("third", { id: "a" })).toMatchObject({ isDuplicate: true });
     await expect(queue.add("fourth", { if: [cmp.exists("missing")] })).rejects.toMatchObject({ code: "Conflict" });
-    expect([seen, await queue.size()]).toEqual([["first"], { pending: 0, dead: 0 }]);
+    expect([seen, await queue.size()]).toEqual([["first"], counts()]);
   });
 
   it("retries after a delay without blocking other jobs, and lists, retries and discards dead jobs", async () => {
@@ -141,38 +132,159 @@ onTargets("queue", (fixture) => {
   it("keeps a queue apart from those below its name", async () => {
     const name = fixture.name();
     for (const part of ["dead", "data", "queue"]) await createQueue(fixture.client, `${name}/${part}`).add(1);
-    expect(await createQueue(fixture.client, name).size()).toEqual({ pending: 0, dead: 0 });
+    expect(await createQueue(fixture.client, name).size()).toEqual(counts());
     expect(() => createQueue(fixture.client, `${name}/_dead`)).toThrow("cannot have the part");
   });
 
-  it("gives back a job whose handler returns because of its signal, and completes one whose handler ignores it", async () => {
-    const queue = createQueue(fixture.client, fixture.name(), { retryDelaySeconds: 0.5 });
-    await queue.add(1);
-    const first = start(queue, ({ signal }) => (void first.stop(), aborted(signal)));
+  it("lets a running job finish when it is stopped, takes no other, and gives one back after the grace period", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { maxAttempts: 1 });
+    for (const data of [1, 2]) await queue.add(data);
+    const seen: unknown[] = [];
+    const finish = async (job: Job<unknown>) => {
+      void first.stop();
+      await queue.size();
+      seen.push([job.data, { ...job }.signal.aborted]);
+    };
+    const first = start(queue, finish, { graceSeconds: 600 });
     await first.running;
-    expect(await queue.size()).toEqual({ pending: 1, dead: 0 });
-    const second = start(queue, () => void second.stop());
-    await second.running;
-    expect([await queue.size(), first.errors]).toEqual([{ pending: 0, dead: 0 }, []]);
+    expect(await queue.size()).toEqual(counts({ waiting: 1 }));
+    for (const _ of numbers(2)) {
+      const cancelled = start(
+        queue,
+        ({ signal, data, attempt }) => (seen.push([data, attempt]), void cancelled.stop(), aborted(signal)),
+        { graceSeconds: 0.05 },
+      );
+      await cancelled.running;
+    }
+    expect([seen, await queue.size(), first.errors]).toEqual([
+      [
+        [1, false],
+        [2, 1],
+        [2, 1],
+      ],
+      counts({ waiting: 1 }),
+      [],
+    ]);
   });
 
-  it("declares a job dead whose last worker died, and does not count a stop", async () => {
+  it("declares a job dead only after it has lost a claim alone, across the queues of a process", async () => {
     const name = fixture.name();
-    const queue = createQueue(fixture.client, name, { maxAttempts: 1 });
+    const [one, other] = [name, `${name} other`].map((each) =>
+      createQueue(fixture.client, each, { maxAttempts: 1 }),
+    ) as [Queue<unknown>, Queue<unknown>];
+    await Promise.all([one.add("guilty"), one.add("fine"), other.add("fine too")]);
+    const [running, company] = [new Set<unknown>(), [] as number[]];
+    const handler = async ({ data, attempt, signal }: Job<unknown>) => {
+      running.add(data);
+      await (attempt === 1 || data === "guilty" ? aborted(signal) : one.size());
+      if (attempt > 1) company.push(running.size);
+      running.delete(data);
+    };
+    for (const queue of [one, other]) start(queue, handler, { concurrency: 2, ttl: 4 });
+    await expect.poll(() => running.size, soon).toBe(3);
+    await Promise.all([revokeClaims(fixture, name), revokeClaims(fixture, `${name} other`)]);
+    await expect
+      .poll(
+        () =>
+          company.length < 3 &&
+          running.has("guilty") &&
+          fixture.client
+            .list({ prefix: `${name}/_queue/` })
+            .then(({ kvs }) => kvs.find(({ value }) => value.includes("alone"))),
+        soon,
+      )
+      .toBeTruthy();
+    const { kvs } = await fixture.client.list({ prefix: `${name}/_queue/` });
+    await fixture.client.leases.revoke(kvs[0]?.lease ?? 0n);
+    await Promise.all([drained(one, 1), drained(other)]);
+    expect(company).toEqual([1, 1, 1]);
+  });
+
+  it("names `ttl` and the blocked event loop if that loses the claim", async () => {
+    const queue = createQueue(fixture.client, fixture.name(), { maxAttempts: 3 });
     await queue.add(1);
-    const attempts: number[] = [];
-    const hang = async ({ attempt, signal }: Job<unknown>) => (
-      attempts.push(attempt), await aborted(signal), signal.throwIfAborted()
-    );
-    for (const round of [1, 2, 3]) {
-      const worker = start(queue, hang);
-      await expect.poll(() => attempts.length, soon).toBe(round);
-      if (round === 3) await revokeClaims(fixture, name);
-      await worker.stop();
+    const block = ({ attempt }: Job<unknown>) =>
+      attempt === 1 && Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+    const { errors } = start(queue, block, { ttl: 2 });
+    await drained(queue);
+    expect(errors.map(String)).toEqual([
+      expect.stringMatching(/event loop was blocked.* for \d+\.\d s: raise `ttl`, which is 2 s/),
+    ]);
+  });
+
+  it("combines concurrent adds, in their order, whatever their IDs, sizes, conditions and signals", async () => {
+    const queue = createQueue(fixture.client, fixture.name());
+    const seen: unknown[] = [];
+    start(queue, ({ id }) => seen.push(id));
+    const gone = AbortSignal.abort();
+    const add = (id: string, data = "", options = {}) =>
+      queue.add(data, { id, ...options }).then(
+        ({ isDuplicate }) => isDuplicate,
+        ({ code }) => code,
+      );
+    const large = "x".repeat(1_000_000);
+    const results = await Promise.all([
+      add("a"),
+      add("a"),
+      add("b", large),
+      add("c", large),
+      add("too large", large + large),
+      add("d", "", { if: [cmp.exists("missing")] }),
+      add("e", "", { signal: gone }),
+      ...numbers(200).map((at) => add(String(at))),
+    ]);
+    expect(results.slice(0, 8)).toEqual([false, true, false, false, "RequestTooLarge", "Conflict", "Aborted", false]);
+    await drained(queue);
+    expect(seen).toEqual(["a", "b", "c", ...numbers(200).map(String)]);
+  });
+
+  it("runs a job that 0c53fa8d has given back and delayed", async () => {
+    const name = fixture.name();
+    const position = `${name}/_queue/${"0".repeat(32)}`;
+    for (const value of ["", "", "2", "2"]) await fixture.client.put(`${position}/job/old`, value);
+    await fixture.client.put(`${position}/claim/old`, "", { ttl: 2 });
+    await fixture.client.put(`${name}/_data/old`, "7");
+    const seen: unknown[] = [];
+    const queue = createQueue(fixture.client, name);
+    start(queue, ({ data, attempt }) => seen.push([data, attempt]));
+    await drained(queue);
+    expect(seen).toEqual([[7, 2]]);
+  });
+
+  it.for(["", "/below"])("blocks no lock or election of the name that precedes '%s'", async (suffix) => {
+    const { client } = fixture;
+    const name = fixture.name();
+    const queue = createQueue(client, name + suffix);
+    await Promise.all([queue.add(1), queue.add(2, { delaySeconds: 600 })]);
+    for (const take of [lock, readLock, tryLock, (kv: typeof client, key: string) => semaphore(kv, key, 2)]) {
+      const held = (await take(client, name)) ?? expect.unreachable();
+      await queue.add(3);
+      expect(await tryLock(client, name)).toBeUndefined();
+      const waiting = lock(client, name, { timeoutMs: 300 });
+      await expect(waiting).rejects.toMatchObject({ code: "TimedOut" });
+      await held.release();
     }
-    start(queue, hang);
-    await drained(queue, 1);
-    expect(attempts).toEqual([1, 1, 1]);
+    const observed = observeLeader(client, name);
+    expect([(await observed.next()).value, await leader(client, name)]).toEqual([undefined, undefined]);
+    await queue.add(4);
+    await using _ = await campaign(client, name, "me");
+    expect([(await observed.next()).value?.value, (await leader(client, name))?.value]).toEqual(["me", "me"]);
+    await observed.return(undefined);
+  });
+
+  it("runWhileLeading reports a wait behind a key that is no claim", async () => {
+    const name = fixture.name();
+    await fixture.client.put(`${name}/17`, "ordinary");
+    const [log, stop] = [[] as string[], new AbortController()];
+    const running = runWhileLeading(fixture.client, name, () => stop.abort(), {
+      signal: stop.signal,
+      onError: ({ message }) => log.push(message),
+    });
+    await expect
+      .poll(() => log, soon)
+      .toEqual([expect.stringContaining(`waiting until the key "${name}/17" is deleted`)]);
+    await fixture.client.delete(`${name}/17`);
+    await running;
   });
 
   it("does not complete a job whose handler ignores a false condition, or whose data is invalid", async () => {
@@ -226,7 +338,7 @@ onTargets("queue", (fixture) => {
     await queue.add(1);
     await drained(queue);
     await expect(queue.work(() => {}, { concurrency: 0 })).rejects.toThrow("concurrency must be");
-    expect(() => createQueue(client, "q", { retryDelaySeconds: -1 })).toThrow("whole number");
+    expect(() => createQueue(client, "q", { retryDelaySeconds: -1 })).toThrow("number of seconds");
     await expect(queue.add(1, { id: "" })).rejects.toThrow("not empty");
     await client.close();
     await running;

@@ -27,7 +27,7 @@ describe("a mirror with a checkpoint", () => {
     expect((await both.to.list({ prefix: "k/" })).kvs).toMatchObject([{ key: "k/kept", value: "1", version: 2 }]);
   });
 
-  it("fails if the destination is out of space, and the next run detects what was written", async () => {
+  it("waits if the destination is out of space, and detects what was written", async () => {
     const destination = new StoreTransport();
     await using both = await createClients(destination);
     const { code: grpcStatus, message } = status.NoSpace;
@@ -37,7 +37,7 @@ describe("a mirror with a checkpoint", () => {
       for await (const step of mirror(both.from, both.to, { mode: "copy", checkpoint: "checkpoint" })) last = step;
       return last;
     };
-    await expect(copy()).rejects.toMatchObject({ code: "NoSpace", outcome: "unknown" });
+    expect(await copy()).toMatchObject({ puts: 1 });
     expect(await copy()).toMatchObject({ puts: 0 });
     expect(await both.to.get("k/kept")).toMatchObject({ value: "1", version: 2 });
   });

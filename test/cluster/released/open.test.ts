@@ -118,7 +118,7 @@ it.each(since("0c53fa8"))("the compressed values and the queue of %s are usable"
   await member.start();
   await using client = createClient({ endpoints: member.endpoint, timeoutMs: polling.timeout });
   const queue = createQueue<string>(client, "jobs");
-  expect(await queue.size()).toEqual({ pending: 2, dead: 1 });
+  expect(await queue.size()).toEqual({ pending: 2, waiting: 2, delayed: 0, running: 0, dead: 1 });
   expect(await queue.add("again", { id: "one" })).toMatchObject({ isDuplicate: true });
   const [done, stop] = [[] as string[], new AbortController()];
   await queue.work(({ data }) => done.push(data) === 2 && stop.abort(), { signal: stop.signal });

@@ -1,90 +1,130 @@
 /** One attempt at a job, from its claim to the transaction that completes it, delays it or declares it dead. */
+import { unlessAborted } from "../../../base/async/abort.js";
 import { getViewInternals } from "../../../base/client-internals.js";
 import { errorMessage } from "../../../base/error-values.js";
 import { optionNames } from "../../../base/option-names.js";
 import { type Compare, ConflictError, cmp, isEtcdError, type Leases, type Op, op, utf8 } from "../../index.js";
 import { LockLostError } from "../claim.js";
-import type { QueueStore, Ticket } from "./store.js";
+import type { Call } from "../wait-scope.js";
+import { type JobHistory, type QueueStore, requestMsMax, type Ticket } from "./store.js";
 import type { JobWrites } from "./types.js";
 
 export interface Claimed {
   readonly ticket: Ticket;
   readonly revision: bigint;
-  /** The version and the value of the job's key. */
+  /** The version and the value of the job's key before the claim. */
   readonly version: number;
-  readonly uncounted: number;
+  readonly history: JobHistory;
 }
+
+/** Sends a request until its outcome is known, through outages and alarms. The request must have no effect when it is repeated. */
+export type Persist = <T>(send: (call: Call) => Promise<T>) => Promise<T>;
 
 const knownWrites = optionNames<JobWrites>()("job.complete()", ["if", "then"]);
 const errorLengthMax = 1_000;
-/** The shortest lease that a server grants by default. */
-const shortestTtl = 2;
 
 export class Attempt {
   readonly id: string;
   readonly number: number;
+  readonly fencingToken: bigint;
+  readonly claimKey: string;
+  /** The number of earlier attempts whose handler threw. */
+  readonly failures: number;
+  /** Zero if the previous attempt ended with a result, and otherwise at least the number of attempts in a row that did not. */
+  readonly losses: number;
+  /** Whether the previous attempt ran alone, and ended without a result. */
+  readonly wasAlone: boolean;
   private readonly store: QueueStore;
-  private readonly claimed: Claimed;
-  private readonly keys: ReturnType<QueueStore["keysOf"]>;
+  private readonly persist: Persist;
+  private readonly ticket: Ticket;
+  private readonly jobKey: string;
+  /** The version of the job's key, until the next claim. */
+  private version: number;
 
-  constructor(store: QueueStore, claimed: Claimed) {
-    this.store = store;
-    this.claimed = claimed;
-    this.keys = store.keysOf(claimed.ticket);
-    this.id = this.keys.id;
-    this.number = claimed.version - 1 - claimed.uncounted;
+  constructor(store: QueueStore, { ticket, revision, version, history }: Claimed, persist: Persist) {
+    [this.store, this.persist, this.ticket] = [store, persist, ticket];
+    ({ id: this.id, job: this.jobKey, claim: this.claimKey } = store.keysOf(ticket));
+    this.number = history.attempts + version;
+    this.fencingToken = revision;
+    this.failures = history.failures;
+    this.losses = version - 1;
+    this.wasAlone = history.alone === version;
+    this.version = version + 1;
   }
 
   guard(): Compare {
-    return cmp.modRevision(this.keys.claim).equal(this.claimed.revision);
+    return cmp.modRevision(this.claimKey).equal(this.fencingToken);
   }
 
   async complete(writes: JobWrites, retention: Retention): Promise<void> {
     knownWrites.check(writes);
-    const { store, keys, id } = this;
-    const [done, token] = [store.key("done", id), this.claimed.revision];
-    const result = await retention.withLease((lease) => {
-      const ending = [...this.removal(), op.delete(store.key("data", id)), op.put(done, String(token), { lease })];
-      return store.commit(
-        {
-          if: [this.guard(), ...(writes.if ?? [])],
-          then: [...ending, ...writes.then],
-          else: [op.get(done), op.get(keys.claim)],
-        },
-        {},
-      );
-    });
+    const { store, claimKey, id, fencingToken } = this;
+    const done = store.key("done", id);
+    const result = await this.persist((call) =>
+      retention.withLease((lease) => {
+        const ending = [
+          ...this.removal(),
+          op.delete(store.key("data", id)),
+          op.put(done, String(fencingToken), { lease }),
+        ];
+        const conditions = [this.guard(), ...(writes.if ?? [])];
+        return store.kv.txn(
+          { if: conditions, then: [...ending, ...writes.then], else: [op.get(done), op.get(claimKey)] },
+          call,
+        );
+      }, call.signal),
+    );
     if (result.succeeded) return;
     const [marker, claim] = result.results.map(({ kvs }) => kvs[0]);
     // The response of the transaction that completed the job was lost.
-    if (marker !== undefined && utf8.decode(marker.value) === String(token)) return;
-    if (claim?.modRevision !== token) throw new LockLostError({ key: keys.claim, fencingToken: token }, "deleted");
+    if (marker !== undefined && utf8.decode(marker.value) === String(fencingToken)) return;
+    if (claim?.modRevision !== fencingToken) throw new LockLostError({ key: claimKey, fencingToken }, "deleted");
     throw new ConflictError("a condition of job.complete() is false", undefined);
   }
 
-  /** Makes the job available again after a delay, which the server measures. */
-  delay(seconds: number): Promise<void> {
-    const ttl = Math.max(seconds, shortestTtl);
-    return this.end([seconds === 0 ? op.delete(this.keys.claim) : op.put(this.keys.claim, "", { ttl })]);
+  /** Records that this attempt runs alone. Returns false if the claim was lost. */
+  async markAlone(): Promise<boolean> {
+    const history: JobHistory = {
+      attempts: this.number - this.version,
+      failures: this.failures,
+      alone: this.version + 1,
+    };
+    const then = [op.txn({ if: [this.isLatest()], then: [op.put(this.jobKey, JSON.stringify(history))] })];
+    const { succeeded } = await this.persist((call) => this.store.kv.txn({ if: [this.guard()], then }, call));
+    this.version++;
+    return succeeded;
   }
 
-  /** Makes the job available again, without counting the claim or this write as an attempt. */
+  retryLater(seconds: number): Promise<void> {
+    return this.requeue({ attempts: this.number, failures: this.failures + 1 }, Date.now() + seconds * 1000);
+  }
+
+  /** Makes the job available again, without counting this attempt. */
   giveBack(): Promise<void> {
-    return this.end([op.delete(this.keys.claim), op.put(this.keys.job, String(this.claimed.uncounted + 2))]);
+    return this.requeue({ attempts: this.number - 1, failures: this.failures });
   }
 
   bury(error: unknown, attempts: number): Promise<void> {
     const record = JSON.stringify({ attempts, error: errorMessage(error).slice(0, errorLengthMax) });
-    return this.end([...this.removal(), op.put(this.store.key("dead", this.id), record)]);
+    return this.end(op.put(this.store.key("dead", this.id), record));
+  }
+
+  /** One transaction cannot delete and create a key, so the job gets another ticket. */
+  private requeue(history: JobHistory, dueMs?: number): Promise<void> {
+    return this.end(this.store.enqueue(this.store.reissue(this.ticket), JSON.stringify(history), dueMs));
   }
 
   private removal(): readonly Op[] {
-    return [op.delete(this.keys.claim), op.delete(this.keys.job)];
+    return [op.delete(this.claimKey), op.delete(this.jobKey)];
   }
 
-  /** Does nothing if the claim was lost. */
-  private async end(then: readonly Op[]): Promise<void> {
-    await this.store.commit({ if: [this.guard()], then }, {});
+  /** Unlike the guard, this still holds after the claim has expired, until another worker claims the job. */
+  private isLatest(): Compare {
+    return cmp.version(this.jobKey).equal(this.version);
+  }
+
+  private async end(result: Op): Promise<void> {
+    await this.persist((call) => this.store.kv.txn({ if: [this.isLatest()], then: [...this.removal(), result] }, call));
   }
 }
 
@@ -103,19 +143,19 @@ export class Retention {
   }
 
   /** Calls `write` again with a new lease if the shared one is gone, as after a restore. */
-  async withLease<T>(write: (lease: bigint) => Promise<T>, isRepeated = false): Promise<T> {
+  async withLease<T>(write: (lease: bigint) => Promise<T>, signal: AbortSignal, isRepeated = false): Promise<T> {
     if (this.current === undefined || this.current.uses >= idsPerLeaseMax || performance.now() > this.current.untilMs) {
-      const granting = this.leases.grant(Math.ceil(this.seconds * 1.1), { keepAlive: false });
+      const granting = this.leases.grant(Math.ceil(this.seconds * 1.1), { timeoutMs: requestMsMax, keepAlive: false });
       this.current = { id: granting.then(({ id }) => id), untilMs: performance.now() + this.seconds * 100, uses: 0 };
     }
     const { current } = this;
     current.uses++;
     try {
-      return await write(await current.id);
+      return await write(await unlessAborted(current.id, signal));
     } catch (error) {
       if (this.current === current) this.current = undefined;
       if (isRepeated || !isEtcdError(error, "LeaseNotFound")) throw error;
-      return await this.withLease(write, true);
+      return await this.withLease(write, signal, true);
     }
   }
 }

@@ -2,13 +2,15 @@
  * A worker's view of the oldest available jobs. It reads the queue one page at a time, and follows the changes with one watch, so that
  * neither its memory nor the cost of a claim depends on the length of the queue. The view may lag: only a claim's transaction decides.
  */
-import { onAbort } from "../../../base/async/abort.js";
-import { type Bytes, isHistoryGone, type WatchEvent } from "../../index.js";
+import { onAbort, sleep } from "../../../base/async/abort.js";
+import { type Bytes, type Header, isEtcdError, isHistoryGone, type WatchEvent } from "../../index.js";
 import type { WaitScope } from "../wait-scope.js";
 import { positionLength, type QueueStore, type Ticket } from "./store.js";
 
 /** etcd counts all later keys for each page, so a page must be large enough to make that cheap per job. */
 const pageKeys = 2_000;
+const spreadMax = 500;
+const pauseMsMax = 100;
 
 export class Window {
   private readonly store: QueueStore;
@@ -19,6 +21,8 @@ export class Window {
   private revision = 0n;
   /** Jobs that a worker of this view is about to claim. */
   private readonly reserved = new Set<Ticket>();
+  /** A worker picks one of this many oldest jobs at random. The number grows whenever another process was quicker. */
+  private spread = 1;
   private readonly idle: (() => void)[] = [];
 
   constructor(store: QueueStore) {
@@ -33,39 +37,48 @@ export class Window {
       try {
         [this.available, this.end, this.revision] = [[], "", 0n];
         await this.fill(scope);
-        const options = { from: this.revision + 1n, signal: scope.signal, timeoutMs: Number.POSITIVE_INFINITY };
+        const options = { from: this.revision + 1n, ...scope.watchOptions };
         for await (const { events, revision } of kv.watch({ prefix: index }, options)) {
           for (const event of events) this.apply(event);
           this.revision = revision;
           await this.fill(scope);
         }
       } catch (error) {
-        if (!isHistoryGone(error)) throw error;
+        if (isEtcdError(error, "TimedOut")) scope.reportWait(error);
+        else if (!isHistoryGone(error)) throw error;
       }
     }
   }
 
-  /**
-   * Waits for an available job, and reserves it. Returns it with the next ones, up to `count`, or nothing if `signal` has aborted. The caller
-   * must pass the result to `finish`.
-   */
-  async take(count: number, signal: AbortSignal): Promise<readonly Ticket[]> {
-    while (!signal.aborted) {
+  /** Waits for an available job, and reserves it. Returns undefined if `signal` has aborted. The caller must pass the job to `finish`. */
+  async take(signal: AbortSignal): Promise<Ticket | undefined> {
+    for (let hasPaused = false; !signal.aborted; ) {
+      const count = Math.floor(this.spread);
       const tickets = this.available.slice(0, this.reserved.size + count).filter((one) => !this.reserved.has(one));
-      if (tickets[0] !== undefined) {
-        this.reserved.add(tickets[0]);
+      const ticket = tickets[Math.floor(Math.random() * Math.min(count, tickets.length))];
+      if (ticket === undefined) {
+        hasPaused = false;
+        await new Promise<void>((resolve) => this.idle.push(resolve));
+      } else if (tickets.length < count && !hasPaused) {
+        // There are too few jobs to spread over, so spread over time.
+        hasPaused = true;
+        await sleep(Math.random() * Math.min(count / tickets.length, pauseMsMax), signal);
+      } else {
+        this.reserved.add(ticket);
         if (this.available.length > this.reserved.size) this.idle.shift()?.();
-        return tickets.slice(0, count);
+        return ticket;
       }
-      await new Promise<void>((resolve) => this.idle.push(resolve));
     }
-    return [];
+    return undefined;
   }
 
-  /** Ends the reservation. `taken` are the jobs that a claim has found or made unavailable at `revision`. */
-  finish([first = ""]: readonly Ticket[], taken: readonly Ticket[], revision: bigint): void {
-    if (this.revision < revision) for (const ticket of taken) this.set(ticket, false);
-    this.reserved.delete(first);
+  /** Ends the reservation. `claim` is the response to the claim, which has found or made the job unavailable. */
+  finish(ticket: Ticket, claim: { readonly succeeded: boolean; readonly header: Header } | undefined): void {
+    if (claim !== undefined) {
+      if (this.revision < claim.header.revision) this.set(ticket, false);
+      this.spread = claim.succeeded ? Math.max(1, this.spread * 0.85) : Math.min(spreadMax, this.spread * 4);
+    }
+    this.reserved.delete(ticket);
     this.idle.shift()?.();
   }
 
@@ -86,7 +99,9 @@ export class Window {
       if ((available[middle] ?? "") < ticket) low = middle + 1;
       else high = middle;
     }
-    available.splice(low, available[low] === ticket ? 1 : 0, ...(isAvailable ? [ticket] : []));
+    if ((available[low] === ticket) === isAvailable) return;
+    if (isAvailable) available.splice(low, 0, ticket);
+    else available.splice(low, 1);
     if (available.length > 2 * pageKeys) this.end = available.splice(pageKeys)[0]?.slice(0, positionLength);
   }
 

@@ -1,11 +1,13 @@
 /** Lists and revokes leases. Also lists the wait queues of locks and elections, which are derived from the leased keys. */
 
 import { createHash } from "node:crypto";
+import { readLockQueue } from "../../../admin/keys/lock-queues.js";
 import { mapConcurrently } from "../../../base/async/map-concurrently.js";
-import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go/go-formats.js";
+import { byteText, InputError, parseInteger } from "../../../base/go/go-formats.js";
 import { contains, keyText, prefixInterval } from "../../../base/keys/keys.js";
+import { parseClaim } from "../../../base/keys/recipe-keys.js";
 import { leaseId } from "../../../base/text/format-numbers.js";
-import { bytes, isEtcdError } from "../../../client/index.js";
+import { isEtcdError } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, RevokeResponse, WaitQueue } from "../../messages.js";
 import { previewValue } from "../format-values.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
@@ -16,7 +18,6 @@ const leasesMax = 1_000;
 const readLeasesMax = 100_000;
 const keysMax = 20;
 const queuesMax = 200;
-const claimsMax = 200;
 
 export async function listLeases(context: RequestContext): Promise<LeasesResponse> {
   const reader = new LeaseReader(context);
@@ -116,40 +117,14 @@ function toLeaseView({ id, ttl, grantedTtl, keys, hasHiddenKeys }: VisibleLease,
   };
 }
 
-/** A claim's key is `<name>/<lease id in hex>`. The SDK's semaphores append a UUID, and its read-write locks also insert their mode. */
-const claimPattern =
-  /^(?<name>.*?)\/(?:(?<id>-?[\da-f]+)|(?:(?<mode>read|write)\/)?(?<ownId>-?[\da-f]+)-[\da-f-]{36})$/s;
-
-/** Returns undefined if the key is no claim of its lease on a lock, semaphore or election. */
-function parseClaim(key: string, lease: bigint | undefined): { name: string; kind: string } | undefined {
-  const { name = "", id, mode = "semaphore", ownId = id } = claimPattern.exec(key)?.groups ?? {};
-  return ownId !== undefined && ownId.replace(/^0+(?=.)/, "") === lease?.toString(16)
-    ? { name, kind: id === undefined ? mode : "lock" }
-    : undefined;
-}
-
-/** Returns the wait queue of a lock or election, ordered by create revision. A claim waits for every older key under the name. */
 async function readQueue({ scope, client, options }: RequestContext, name: string): Promise<WaitQueue> {
   const { start, end } = prefixInterval(asKeyText(`${name}/`));
   const isReadable = readableBelow(scope, start).some((part) => part.start === start && part.end === end);
   if (!isReadable) return { name, claims: [], more: 0 };
-  const oldest = { ...options, sort: { by: "create" }, limit: claimsMax } as const;
-  const { kvs, count } = await client.as(bytes).list({ prefix: byteTextToBytes(`${name}/`) }, oldest);
-  const kinds = kvs
-    .map(({ keyBytes, lease }) => parseClaim(byteText(keyBytes), lease))
-    .map((one) => (one?.name === name ? one.kind : undefined));
-  const claims = kvs.map(({ keyBytes, lease = 0n, value }, at): WaitQueue["claims"][number] => {
-    const [key, kind] = [byteText(keyBytes), kinds[at]];
-    const isHeld = kinds.slice(0, at).every((older) => kind === "read" && older === "read");
-    // The server does not know a semaphore's number of permits.
-    const state =
-      kind === undefined ? "in the way" : isHeld ? "holder" : kind === "semaphore" ? "holder or waiting" : "waiting";
+  const queue = await readLockQueue(client, name, options);
+  const claims = queue.claims.map(({ kv: { keyBytes, lease = 0n, value }, state }) => {
+    const key = byteText(keyBytes);
     return { key, lease: leaseId(lease), state, ...previewValue(key, value) };
   });
-  const more = count - kvs.length;
-  return {
-    name,
-    more,
-    claims: more > 0 ? claims : claims.slice(0, kinds.findLastIndex((kind) => kind !== undefined) + 1),
-  };
+  return { name, claims, more: queue.more };
 }
