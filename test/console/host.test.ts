@@ -164,7 +164,7 @@ it("lists the holder of a lock and the leader of an election before the waiters"
   const waiting = [lock(other, "jobs/nightly", { signal }), campaign(other, "leader", "m2", { signal })];
   const settled = Promise.allSettled(waiting);
   await expect.poll(lines).toMatchObject([
-    { name: "jobs/nightly", claims: [{ key: held.key }, { value: "" }] },
+    { name: "jobs/nightly", claims: [{ key: held.key }, { value: expect.stringContaining(`pid ${process.pid}`) }] },
     { name: "leader", claims: [{ key: leadership.key, value: "m1" }, { value: "m2" }] },
   ]);
   abort.abort();

@@ -87,7 +87,7 @@ describe("the mail service", () => {
     for (const to of ["ada@example.com", "no address", "eve@example.com", "ada@example.com", "ada@example.com"])
       statuses.push((await fetch(url, { method: "POST", body: JSON.stringify({ to, text: "hello" }) })).status);
     expect(statuses).toEqual([202, 400, 202, 202, 429]);
-    await expect.poll(() => client.count({ prefix: "mail/sent/" }), { timeout: 10_000 }).toBeGreaterThanOrEqual(4);
+    await expect.poll(() => client.count({ prefix: "mail/sent/" }), { timeout: 10_000 }).toBe(3);
     expect(await program.stop()).toBe(0);
     expect(await client.count({ prefix: "mail/instances/" })).toBe(0);
   });

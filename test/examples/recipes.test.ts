@@ -9,7 +9,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 
 const recipes = {
   vitest: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/testing/vitest"], passed: /3 passed/ },
-  service: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/service"], passed: /3 passed/ },
+  service: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/service"], passed: /4 passed/ },
   jest: {
     args: [
       "--experimental-vm-modules",

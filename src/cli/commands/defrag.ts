@@ -36,8 +36,10 @@ export default class Defrag extends BaseCommand<typeof Defrag> {
 async function defragment(session: Session, endpoint: string, progress: DefragProgress): Promise<boolean> {
   const startedNs = process.hrtime.bigint();
   const took = (): string => formatDuration(elapsedNs(startedNs));
+  let isSent = false;
   try {
     await proveEndpoint(session, endpoint);
+    isSent = true;
     await session.raw.maintenance.defragment({}, session.at(endpoint, session.deadline()));
     progress.done();
     await writeOut(`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`);
@@ -45,7 +47,7 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
   } catch (error) {
     progress.done();
     await reportEndpointFailure(session, `Failed to defragment etcd member[${endpoint}]. took ${took()}.`, error);
-    if (session.isDeadline(error) && !session.isError(error, "ConnectFailed")) {
+    if (isSent && session.isDeadline(error) && !session.isError(error, "ConnectFailed")) {
       await writeLog("info", "the member may still be defragmenting; raise --command-timeout to wait longer");
     }
     return false;

@@ -43,7 +43,7 @@ async function campaign(session: Session, name: Uint8Array, proposal: Uint8Array
   await using holder = new Holder(await session.client.leases.grant(sessionTtl, noDeadline));
   const { lease, signal } = holder;
   const expired = "elect: session expired";
-  const held = await campaignIn(session.client, name, proposal, { lease, signal }, reportWait).catch(
+  const held = await campaignIn(session.client, name, proposal, { lease, signal, report: reportWait }).catch(
     (error: unknown) => {
       throw lease.signal.aborted || isKeyDeleted(error) ? new Failure(ExitCode.Error, expired) : error;
     },

@@ -88,9 +88,10 @@ async function acquire(
 ): Promise<{ held: Held; revision: bigint }> {
   const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
   const { claimLock, tryLock } = await import("../../client/concurrency/lock.js");
-  const holder = async () => (await import("../lock/list-locks.js")).describeHolder(session, name);
-  const busy = async () =>
-    new Failure(ExitCode.LockBusy, `the lock is held by another client${await holder()}; raise --wait to wait longer`);
+  const busy = async (): Promise<Failure> => {
+    const { describeBusyLock } = await import("../lock/list-locks.js");
+    return new Failure(ExitCode.LockBusy, await describeBusyLock(session, name));
+  };
   let isBusy = false;
   try {
     // The first attempt distinguishes a busy lock from a server that does not respond.
@@ -100,16 +101,12 @@ async function acquire(
       if (performance.now() >= endMs) throw await busy();
       isBusy = true;
     }
-    const held = await claimLock(
-      session.client,
-      name,
-      {
-        lease,
-        signal,
-        timeoutMs: Math.max(0, endMs - performance.now()),
-      },
-      reportWait,
-    );
+    const held = await claimLock(session.client, name, {
+      lease,
+      signal,
+      timeoutMs: Math.max(0, endMs - performance.now()),
+      report: reportWait,
+    });
     return { held, revision: held.acquiredRevision };
   } catch (error) {
     if (isBusy && session.isError(error, "TimedOut")) throw await busy();

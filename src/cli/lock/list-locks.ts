@@ -4,8 +4,10 @@ import { ignoreError } from "../../admin/ignore-error.js";
 import { readLockQueue } from "../../admin/keys/lock-queues.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
 import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
-import { parseClaimKey } from "../../base/keys/recipe-keys.js";
+import { parseClaim, parseClaimKey } from "../../base/keys/recipe-keys.js";
 import { leaseId } from "../../base/text/format-numbers.js";
+import { oldestClaim } from "../../client/concurrency/wait-queue.js";
+import { bytes } from "../../client/index.js";
 import { listReport, shown } from "../output/list-report.js";
 import { findNames } from "../session/find-names.js";
 import type { Session } from "../session/session.js";
@@ -33,9 +35,11 @@ export async function printLocks(session: Session, prefix: string): Promise<void
   await session.print(listReport(["NAME", "STATE", "WHO", "KEY"], rows, { locks }));
 }
 
-/** Returns ": <holder>", or "" if the holder has no name or cannot be read. */
-export async function describeHolder(session: Session, name: Uint8Array): Promise<string> {
-  const queue = await readLockQueue(session.client, byteText(name), session.deadline()).catch(() => undefined);
-  const [first] = queue?.claims ?? [];
-  return first?.state === "holder" && first.kv.value.length > 0 ? `: ${shown(first.kv.value)}` : "";
+/** Returns why a lock could not be acquired, and what to do. */
+export async function describeBusyLock(session: Session, name: Uint8Array): Promise<string> {
+  const first = await oldestClaim(session.client.as(bytes), name, session.deadline()).catch(() => undefined);
+  if (first !== undefined && parseClaim(byteText(first.keyBytes), first.lease)?.name !== byteText(name))
+    return `the lock is blocked by the key ${shown(first.keyBytes)}, which is no claim; use a name with no other keys below it`;
+  const holder = first === undefined || first.value.length === 0 ? "" : `: ${shown(first.value)}`;
+  return `the lock is held by another client${holder}; raise --wait to wait longer`;
 }

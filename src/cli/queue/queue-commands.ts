@@ -11,8 +11,8 @@ import {
   listDelayed,
 } from "../../client/concurrency/queue/inspect.js";
 import { createQueue } from "../../client/concurrency/queue/queue.js";
-import { QueueStore } from "../../client/concurrency/queue/store.js";
-import { bytes } from "../../client/index.js";
+import { QueueStore, type ScheduleRecord } from "../../client/concurrency/queue/store.js";
+import { bytes, json } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { listReport, shown } from "../output/list-report.js";
 import { findNames } from "../session/find-names.js";
@@ -30,14 +30,18 @@ export async function printQueues(session: Session, prefix: string): Promise<voi
   const queues = await mapConcurrently(names.filter(isQueueName), async (name) => {
     const store = new QueueStore(session.client.as(bytes), name);
     const start = store.key("schedule", "");
-    const { kvs } = await session.client.list({ prefix: start }, session.deadline());
-    const schedules = kvs.map(({ key, value }) => ({ name: key.slice(start.length), until: value }));
+    const { kvs } = await session.client.as(json<ScheduleRecord>()).list({ prefix: start }, session.deadline());
+    const schedules = kvs.map(({ key, value }) => ({
+      name: key.slice(start.length),
+      until: value.until,
+      next: value.next,
+    }));
     return { name, ...(await countJobs(store, session.longDeadline())), schedules };
   });
   const rows = queues.map(({ name, waiting, delayed, running, dead, schedules }) => [
     shown(name),
     ...[waiting, delayed, running, dead].map(String),
-    shown(schedules.map((schedule) => `${schedule.name} (${schedule.until})`).join(", ")),
+    shown(schedules.map((schedule) => `${schedule.name} (${schedule.next ?? "ended"})`).join(", ")),
   ]);
   await session.print(listReport(["QUEUE", "WAITING", "DELAYED", "RUNNING", "DEAD", "SCHEDULES"], rows, { queues }));
 }

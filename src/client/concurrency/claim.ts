@@ -33,6 +33,8 @@ import { errorReporter } from "./report-error.js";
 import type { Held, LockOptions } from "./types.js";
 import { keyToString, knownLockOptions, WaitScope } from "./wait-scope.js";
 
+export type ReportingLockOptions = LockOptions & Pick<ClaimSpec<Claim>, "report">;
+
 /** Describes what to acquire, and how. */
 export interface ClaimSpec<C extends Claim> {
   /** Prefix of error messages. */

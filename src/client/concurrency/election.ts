@@ -16,7 +16,7 @@ import {
   type ReadOptions,
   type WatchBatch,
 } from "../index.js";
-import { acquire, Claim, LockLostError } from "./claim.js";
+import { acquire, Claim, LockLostError, type ReportingLockOptions } from "./claim.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
 import { isOfQueue, oldestClaim, scanClaims, waitInQueue } from "./wait-queue.js";
 import { allUnder, keyIdentity, keyToString, keyUnder, textView } from "./wait-scope.js";
@@ -39,8 +39,7 @@ export function campaignIn(
   kv: Kv,
   election: Name,
   value: string | Bytes,
-  options: LockOptions,
-  report?: (error: Error) => void,
+  { report, ...options }: ReportingLockOptions,
 ): Promise<Leadership> {
   return acquire<LeadershipClaim>(
     kv,

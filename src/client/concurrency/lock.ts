@@ -9,7 +9,14 @@ import { onAbort } from "../../base/async/abort.js";
 import { after, type Timer } from "../../base/async/timers.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
 import { cmp, formatId, isEtcdError, type Kv, type Lease } from "../index.js";
-import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from "./claim.js";
+import {
+  acquire,
+  Claim,
+  type ClaimSpec,
+  LockLostError,
+  type ReportingLockOptions,
+  withdrawOnFailure,
+} from "./claim.js";
 import { holderName, openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
 import { oldestClaim, type WaitQueue, waitInQueue } from "./wait-queue.js";
@@ -21,7 +28,7 @@ export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {})
 }
 
 /** Like `lock`, but returns the claim, from which `litectl lock` reads `acquiredRevision`. */
-export function claimLock(kv: Kv, name: Name, options: LockOptions, report?: (error: Error) => void): Promise<Claim> {
+export function claimLock(kv: Kv, name: Name, { report, ...options }: ReportingLockOptions): Promise<Claim> {
   return acquire(kv, { ...lockSpec(kv, name), report }, options);
 }
 

@@ -45,7 +45,7 @@ export async function runWhileLeading(
   while (!isStopped()) {
     let leadership: Leadership;
     try {
-      leadership = await campaignIn(textView(client), election, value, { ttl, signal: stop }, report);
+      leadership = await campaignIn(textView(client), election, value, { ttl, signal: stop, report });
     } catch (error) {
       if (isStopped() || isEtcdError(error, "ClientClosed")) return;
       if (!isEtcdError(error, "LockLost") && !isEtcdError(error, "LeaseLost")) throw error;

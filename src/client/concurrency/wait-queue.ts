@@ -72,7 +72,11 @@ export async function scanClaims<V>(
   return { kvs: pages.flat().toSorted((one, other) => Number(one.createRevision - other.createRevision)), revision };
 }
 
-export async function oldestClaim(client: Kv, name: Name, options: ReadOptions): Promise<KeyValue<string> | undefined> {
+export async function oldestClaim<V>(
+  client: Kv<V>,
+  name: Name,
+  options: ReadOptions,
+): Promise<KeyValue<V> | undefined> {
   const oldest = await client.first(allUnder(name), { ...options, by: "create" });
   return oldest && isOfQueue(oldest, name) ? (await scanClaims(client, name, allUnder(name), options)).kvs[0] : oldest;
 }

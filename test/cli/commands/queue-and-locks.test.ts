@@ -6,10 +6,17 @@ import { createClient } from "../../../src/client/index.js";
 import { counts, start } from "../../client/concurrency/queue-workers.js";
 import { onServers } from "./on-servers.js";
 
+const times = { until: "2029-12-31T00:00:00.000Z", next: "2030-01-01T00:00:00.000Z" };
 const who = `mailer on ${hostname()}, pid ${process.pid}`;
 
 onServers((server) => {
   const { run, output, jsonLines } = server;
+  const rows = async () =>
+    (await output("locks"))
+      .trimEnd()
+      .split("\n")
+      .slice(1)
+      .map((line) => line.split(/ {2,}/).slice(0, 3));
 
   it("lists queues and their jobs, and retries and discards dead ones", async () => {
     await using client = createClient({ endpoints: server.endpoint, name: "mailer" });
@@ -17,7 +24,7 @@ onServers((server) => {
     await client.put("other/_data/x", "no queue");
     for (const id of ["a\n\u001b[2J", "b", "c", "slow", "next"]) await queue.add({ id }, { id });
     await queue.add(1, { id: "later", at: new Date("2100-01-01") });
-    await client.put("mail/out/_schedule/digest", "2030-01-01T00:00:00.000Z");
+    await client.put("mail/out/_schedule/digest", JSON.stringify(times));
     const worker = start(queue, ({ id, signal }) =>
       id === "slow"
         ? new Promise((resolve) => signal.addEventListener("abort", resolve))
@@ -25,7 +32,7 @@ onServers((server) => {
     );
     const size = counts({ waiting: 1, delayed: 1, running: 1, dead: 3 });
     await expect.poll(() => queue.size()).toEqual(size);
-    const schedules = [{ name: "digest", until: "2030-01-01T00:00:00.000Z" }];
+    const schedules = [{ name: "digest", ...times }];
     expect(await jsonLines("queue", "list")).toEqual([{ queues: [{ name: "mail/out", ...size, schedules }] }]);
     expect(await output("queue", "list", "mail/")).toMatch(/\nmail\/out +1 +1 +1 +3 +digest \(2030/);
     const lines = (await output("queue", "jobs", "mail/out"))
@@ -73,12 +80,6 @@ onServers((server) => {
     await using held = await lock(client, "deploy");
     await using _ = await campaign(client, "leader", "10.0.0.7:80");
     const waiting = lock(client, "deploy");
-    const rows = async () =>
-      (await output("locks"))
-        .trimEnd()
-        .split("\n")
-        .slice(1)
-        .map((line) => line.split(/ {2,}/).slice(0, 3));
     await expect.poll(rows).toEqual([
       ["deploy", "holder", who],
       ["deploy", "waiting", who],
@@ -88,6 +89,7 @@ onServers((server) => {
       exitCode: 75,
       stderr: expect.stringContaining(who),
     });
+    expect((await run("lock", "users", "--wait=0")).stderr).toContain("blocked by the key users/17");
     await held.release();
     await (await waiting).release();
   });

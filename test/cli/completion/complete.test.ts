@@ -288,11 +288,13 @@ describe("completion from an unresponsive server", () => {
 const free = new Set([
   "TARGET_VERSION",
   "destination",
+  "id",
   "link",
   "memberName",
   "name",
   "new role name",
   "proposal",
+  "queue",
   "revision",
   "ttl",
   "url",

@@ -183,6 +183,7 @@ it("fails in every part if the address leads to a copy whose cutover is not comp
   const loops = Promise.allSettled([
     createQueue(client, "jobs").work(() => {}, { onError }),
     runWhileLeading(client, "leader", () => {}, { onError, ttl: 2 }),
+    createQueue(client, "ticks").schedule("tick", 1, { onError, everySeconds: 0.5 }),
   ]);
   // A record of an earlier cutover, as a rollback leaves it.
   const ids = await Promise.all([moving.source, moving.destination].map((end) => end.client.ready()));
@@ -191,7 +192,7 @@ it("fails in every part if the address leads to a copy whose cutover is not comp
   await moving.follow();
   moving.switchClients(forwarder);
   const wrong = { code: "WrongCluster" };
-  expect(await loops).toMatchObject([{ reason: wrong }, { reason: wrong }]);
+  expect(await loops).toMatchObject([{ reason: wrong }, { reason: wrong }, { reason: wrong }]);
   await expect(client.put("c/colour", "red")).rejects.toMatchObject({ ...wrong, outcome: "not-applied" });
   await expect.poll(() => config.failure, soon).toMatchObject(wrong);
   await expect.poll(() => registration.signal.reason, soon).toMatchObject(wrong);

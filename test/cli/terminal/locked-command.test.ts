@@ -262,7 +262,9 @@ describe.runIf(process.platform === "linux").each(targets)("on $runtime with $na
       expect(await locked("echo ran", ["--wait", wait]).ended).toEqual({
         code: 75,
         stdout: "",
-        stderr: "Error: the lock is held by another client; raise --wait to wait longer\n",
+        stderr: expect.stringMatching(
+          `^Error: the lock is held by another client: .+, pid ${process.pid}; raise --wait to wait longer\n$`,
+        ),
       });
       expect(await queueLength()).toBe(1);
       expect(leases).toEqual(expect.arrayContaining(await client.leases.list()));

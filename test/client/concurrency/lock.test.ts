@@ -1,4 +1,5 @@
 /** Locks: mutual exclusion, FIFO order, timely notification of loss, and cleanup of keys and leases. */
+import { hostname } from "node:os";
 import { expect, it } from "vitest";
 import { type Held, LockLostError, lock, session, tryLock, withLock } from "../../../src/client/concurrency/index.js";
 import { createClient, formatId, op, utf8 } from "../../../src/client/index.js";
@@ -34,7 +35,11 @@ onTargets("lock", (fixture) => {
     const first = await lock(client, name);
     const kv = await client.get(first.key);
     expect(first.key).toBe(`${name}/${formatId(first.lease.id)}`);
-    expect(kv).toMatchObject({ value: "", createRevision: first.fencingToken, lease: first.lease.id });
+    expect(kv).toMatchObject({
+      value: expect.stringMatching(`^\\S+ on ${hostname()}, pid ${process.pid}$`),
+      createRevision: first.fencingToken,
+      lease: first.lease.id,
+    });
     const guarded = () => client.txn({ if: [first.guard()], then: [op.put(`${name} guarded`, "1")] });
     expect((await guarded()).succeeded).toBe(true);
     await first.release();

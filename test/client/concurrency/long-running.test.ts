@@ -4,7 +4,7 @@ import { AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import { aborted } from "../../../src/base/signals.js";
 import { createCache } from "../../../src/client/cache/index.js";
 import { campaign, createQueue, lock, observeLeader, runWhileLeading } from "../../../src/client/concurrency/index.js";
-import { createClient, type EtcdClient, keepRegistered } from "../../../src/client/index.js";
+import { createClient, type EtcdClient, keepRegistered, op } from "../../../src/client/index.js";
 import { mirror } from "../../../src/client/mirror/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
@@ -107,7 +107,7 @@ onTargets("long-running parts", (target) => {
       timeoutMs: 3000,
       log: ({ message }) => reports.push(message),
     });
-    onTestFinished(async () => void (await Promise.all([client.close(), admin.close()]), await server.stop()));
+    onTestFinished(() => Promise.all([client.close(), admin.close()]).then(() => server.stop()));
     return { server, admin, client, reports };
   }
 
@@ -130,6 +130,29 @@ onTargets("long-running parts", (target) => {
     const all = new Set([...waiting, "watch", "observeLeader"]);
     await expect.poll(() => [exits, done, cache.size], soon).toEqual([new Map(), all, 1]);
     await drained(queue);
+  });
+
+  it("run a job again whose claim a restore has brought back", async () => {
+    const { server, admin, client } = await connect();
+    const [queue, gate] = [createQueue(client, "jobs"), newGate()];
+    await queue.add(1);
+    let runs = 0;
+    start(queue, () => (runs++, gate.promise), { ttl: 30 });
+    await expect.poll(() => runs, soon).toBe(1);
+    const files = await admin.list({ prefix: "jobs/" });
+    gate.resolve();
+    await drained(queue);
+    // A restore stops the cluster, and leaves the keys of the running job under the worker's lease. The claim is written after
+    // its job, so that the worker has no request in flight when the server stops.
+    await admin.delete({ prefix: "jobs/" });
+    await admin.txn({
+      then: files.kvs.toReversed().map(({ key, value, lease }) => op.put(key, value, lease ? { lease } : {})),
+    });
+    await server.kill();
+    await expect(admin.get("key", { timeoutMs: 6000 })).rejects.toThrow("timed out");
+    await server.restart();
+    await drained(queue);
+    expect(runs).toBe(2);
   });
 
   it("fail once their credentials are refused", async () => {

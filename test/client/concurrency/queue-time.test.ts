@@ -32,7 +32,7 @@ function schedule(queue: Queue<unknown>, options: ScheduleOptions, data: unknown
 
 onTargets("queue times", (fixture) => {
   const storedTime = (name: string) =>
-    expect.poll(async () => (await fixture.client.get(`${name}/_schedule/s`))?.value, soon);
+    expect.poll(async () => JSON.parse((await fixture.client.get(`${name}/_schedule/s`))?.value ?? "{}").until, soon);
 
   it("holds back a delayed job, also beyond the longest timer, and notices an earlier one", async () => {
     setClock("2030-01-01T00:00:00Z");
@@ -84,7 +84,7 @@ onTargets("queue times", (fixture) => {
     for (const [now, stored] of [
       ["2030-01-02T00:00:05.000Z", "2030-01-02T00:00:00.000Z"],
       ["2030-01-02T12:00:00.000Z", "2030-01-02T00:00:00.000Z"],
-      ["2030-01-06T07:00:00.000Z", "2030-01-06T07:00:00.000Z"],
+      ["2030-01-06T07:00:00.000Z", "2030-01-06T00:00:00.000Z"],
       ["2030-01-07T00:00:00.000Z", "2030-01-07T00:00:00.000Z"],
     ] as const) {
       await Promise.all(replicas.map(({ stop }) => stop()));
@@ -96,8 +96,42 @@ onTargets("queue times", (fixture) => {
     start(queue, ({ id, data }) => seen.push([id, data]));
     await drained(queue);
     expect(seen).toEqual(
-      ["02", "03", "07"].map((date) => `2030-01-${date}T00:00:00.000Z`).map((time) => [`s@${time}`, time]),
+      ["02", "06", "07"].map((date) => `2030-01-${date}T00:00:00.000Z`).map((time) => [`s@${time}`, time]),
     );
+  });
+
+  it("does not take the past times of a changed schedule for missed ones, and stops while its data is pending", async () => {
+    setClock(10 * day);
+    const name = fixture.name();
+    const queue = createQueue(fixture.client, name);
+    const daily = schedule(queue, { everySeconds: 86_400 });
+    await storedTime(name).toBeDefined();
+    await daily.stop();
+    setClock(10.6 * day);
+    const [asked, times]: [number[], Date[]] = [[], []];
+    const next = (after: Date) => (asked.push(+after), new Date((Math.floor(+after / (day / 4)) + 1) * (day / 4)));
+    const changed = schedule(queue, { next }, (time: Date) => (times.push(time), new Promise(() => {})));
+    await expect.poll(() => asked, soon).toContain(10.6 * day);
+    setClock(10.75 * day);
+    await expect.poll(() => times, soon).toEqual([new Date(10.75 * day)]);
+    await changed.stop();
+  });
+
+  it("adds one job for all periods that pass during an alarm", async () => {
+    setClock(10 * day);
+    const name = fixture.name();
+    const queue = createQueue(fixture.client, name);
+    const alarm = (action: 1 | 2) => fixture.client.raw.maintenance.alarm({ action, memberID: 7n, alarm: 1 });
+    const { errors, stop } = schedule(queue, { everySeconds: 86_400 });
+    await storedTime(name).toBeDefined();
+    await alarm(1);
+    setClock(11 * day);
+    await expect.poll(() => errors, soon).toEqual([expect.stringContaining("waiting for the cluster")]);
+    setClock(15 * day + 1);
+    await alarm(2);
+    await storedTime(name).toBe(new Date(15 * day).toISOString());
+    await stop();
+    expect(await queue.size()).toEqual(counts({ waiting: 1 }));
   });
 
   it("follows a function until it ends, outlasts an error of its data, and reports a time that is ahead", async () => {

@@ -25,6 +25,9 @@ const fail = (message: string): never => {
   throw new Error(message);
 };
 
+const block = ({ attempt }: Job<unknown>) =>
+  attempt === 1 && Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+
 async function behindProxy({ server }: Fixture) {
   const proxy = await startTcpProxy(server.endpoint);
   const client = createClient({ endpoints: proxy.endpoint });
@@ -203,8 +206,6 @@ onTargets("queue", (fixture) => {
   it("names `ttl` and the blocked event loop if that loses the claim", async () => {
     const queue = createQueue(fixture.client, fixture.name(), { maxAttempts: 3 });
     await queue.add(1);
-    const block = ({ attempt }: Job<unknown>) =>
-      attempt === 1 && Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
     const { errors } = start(queue, block, { ttl: 2 });
     await drained(queue);
     expect(errors.map(String)).toEqual([
@@ -217,6 +218,7 @@ onTargets("queue", (fixture) => {
     const seen: unknown[] = [];
     start(queue, ({ id }) => seen.push(id));
     const gone = AbortSignal.abort();
+    await expect(queue.add("", { id: "\ud800" })).rejects.toThrow("a job's ID has half of a surrogate pair");
     const add = (id: string, data = "", options = {}) =>
       queue.add(data, { id, ...options }).then(
         ({ isDuplicate }) => isDuplicate,

@@ -7,8 +7,8 @@ export default class QueueList extends BaseCommand<typeof QueueList> {
   static override summary = "Lists the work queues, and counts their jobs";
   static override description =
     `Lists the queues whose keys have the prefix. A queue without jobs, schedules or remembered IDs has no keys.
-Each schedule is shown with the time up to which it has added its jobs.
--w json prints {queues: [{name, pending, waiting, delayed, running, dead, schedules: [{name, until}]}]}.`;
+Each schedule is shown with the time of its next job. If that time is past, no replica runs the schedule.
+-w json prints {queues: [{name, pending, waiting, delayed, running, dead, schedules: [{name, until, next}]}]}.`;
   static override isDestructive = false;
   static override examples = ["litectl queue list", "litectl queue list mail/"];
   static override args = { prefix: Args.string() };

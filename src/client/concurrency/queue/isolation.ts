@@ -48,11 +48,15 @@ function update(change: Partial<typeof jobs>): void {
   for (const wake of jobs.waiters) wake();
 }
 
-async function nextChange(...signals: readonly AbortSignal[]): Promise<void> {
-  let wake = (): void => {};
-  const changed = new Promise<void>((resolve) => jobs.waiters.add((wake = resolve)));
-  const unsubscribes = signals.map((signal) => onAbort(signal, wake));
-  await changed;
-  jobs.waiters.delete(wake);
-  for (const unsubscribe of unsubscribes) unsubscribe();
+function nextChange(...signals: readonly AbortSignal[]): Promise<void> {
+  return new Promise((resolve) => {
+    const wake = (): void => {
+      jobs.waiters.delete(wake);
+      for (const unsubscribe of unsubscribes) unsubscribe();
+      resolve();
+    };
+    jobs.waiters.add(wake);
+    // No signal has aborted yet, so `wake` is not called at once.
+    const unsubscribes = signals.map((signal) => onAbort(signal, wake));
+  });
 }

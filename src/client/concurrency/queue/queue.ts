@@ -54,7 +54,8 @@ export function createQueue<T = unknown, Input = never>(
       known.schedule.check(scheduleOptions);
       checkText("the name of a schedule", scheduleName);
       const fixed = typeof data === "function" ? undefined : codec.encode(data);
-      const encode = async (time: Date) => fixed ?? codec.encode(await (data as (time: Date) => T | Input)(time));
+      const encode = async (time: Date) =>
+        fixed ?? codec.encode(await (data as (time: Date) => Promise<T | Input>)(time));
       await runSchedule(store, { name: scheduleName, next: timesOf(scheduleOptions), encode }, scheduleOptions);
     },
     async work(handler, workOptions = {}) {
@@ -133,6 +134,7 @@ async function endDeath(store: QueueStore, id: string, call: Patience, further: 
 
 function checkText(what: string, text: unknown): void {
   if (typeof text !== "string" || text === "") throw new TypeError(`${what} must be a string that is not empty`);
+  if (!text.isWellFormed()) throw new TypeError(`${what} has half of a surrogate pair`);
 }
 
 function checkSeconds(name: string, value: number): number {

@@ -1,7 +1,7 @@
 /** Runs the handler for one claimed job, and decides what becomes of the job. */
 import { linkSignals, onAbort } from "../../../base/async/abort.js";
 import { after, type Timer } from "../../../base/async/timers.js";
-import { errorMessage } from "../../../base/error-values.js";
+import { errorMessage, isError } from "../../../base/error-values.js";
 import { type Bytes, type Codec, isEtcdError, type Lease } from "../../index.js";
 import { isLostToOutage } from "../lease-session.js";
 import type { Attempt, Retention } from "./attempt.js";
@@ -61,7 +61,9 @@ export async function runJob<T>(
     if (isOutage) return await attempt.giveBack();
     // Like the death of a worker, a blocked event loop may be the fault of another job.
     if (isLost) return;
-    const isLast = attempt.failures + 1 >= maxAttempts || cause instanceof NonRetryableError;
+    // The name also matches an error from another copy of this package.
+    const isFinal = cause instanceof NonRetryableError || (isError(cause) && cause.name === "NonRetryableError");
+    const isLast = isFinal || attempt.failures + 1 >= maxAttempts;
     await (isLast ? attempt.bury(cause, number) : attempt.retryLater(delaySeconds(number)));
   }
 }

@@ -8,7 +8,7 @@
  * - `_data/<id>`: the data of a pending or dead job.
  * - `_dead/<id>`: the attempts and the last error, as JSON.
  * - `_done/<id>`: the fencing token of the attempt that completed the job, until its lease ends.
- * - `_schedule/<name>`: the time up to which a schedule has added its jobs.
+ * - `_schedule/<name>`: a {@link ScheduleRecord}.
  *
  * A position begins with a revision that was read during `add`. So jobs sort by arrival, without a clock or a counter to contend for.
  */
@@ -27,6 +27,14 @@ export interface JobHistory {
   readonly failures: number;
   /** The version of the job's key during its latest attempt that ran alone. */
   readonly alone?: number;
+}
+
+/** As JSON, with times in ISO 8601. */
+export interface ScheduleRecord {
+  /** The time up to which the schedule has added its jobs. */
+  readonly until: string;
+  /** The time of the next job, according to the replica that wrote the record. */
+  readonly next?: string | undefined;
 }
 
 export const positionLength = 32;

@@ -135,7 +135,7 @@ export interface Queue<T, Input = never> {
   add(data: T | Input, options?: AddOptions): Promise<AddedJob>;
   /**
    * Adds one job per period, however many replicas make this call. `data` may be a function of the period's time. Periods that pass while no
-   * replica runs result in a single job. Resolves once the signal has aborted or the client was closed, or when `next` returns nothing.
+   * replica runs result in a single job, for the last of them. Resolves once the signal has aborted or the client was closed, or when `next` returns nothing.
    */
   schedule(
     name: string,

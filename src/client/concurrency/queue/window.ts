@@ -13,6 +13,8 @@ const spreadMax = 500;
 const pauseMsMax = 100;
 
 export class Window {
+  /** Counts how often the view was read from the start. Each time, the store may have been restored from a backup. */
+  loads = 0;
   private readonly store: QueueStore;
   /** Sorted. Has every available job before `end`, as of `revision`. */
   private available: Ticket[] = [];
@@ -37,6 +39,8 @@ export class Window {
       try {
         [this.available, this.end, this.revision] = [[], "", 0n];
         await this.fill(scope);
+        this.loads++;
+        for (const wake of this.idle.splice(0)) wake();
         const options = { from: this.revision + 1n, ...scope.watchOptions };
         for await (const { events, revision } of kv.watch({ prefix: index }, options)) {
           for (const event of events) this.apply(event);
@@ -50,9 +54,9 @@ export class Window {
     }
   }
 
-  /** Waits for an available job, and reserves it. Returns undefined if `signal` has aborted. The caller must pass the job to `finish`. */
+  /** Waits for an available job, and reserves it. Returns undefined if `signal` has aborted, or {@link loads} has changed. The caller must pass the job to `finish`. */
   async take(signal: AbortSignal): Promise<Ticket | undefined> {
-    for (let hasPaused = false; !signal.aborted; ) {
+    for (let [hasPaused, loads] = [false, this.loads]; !signal.aborted && loads === this.loads; ) {
       const count = Math.floor(this.spread);
       const tickets = this.available.slice(0, this.reserved.size + count).filter((one) => !this.reserved.has(one));
       const ticket = tickets[Math.floor(Math.random() * Math.min(count, tickets.length))];
@@ -75,7 +79,7 @@ export class Window {
   /** Ends the reservation. `claim` is the response to the claim, which has found or made the job unavailable. */
   finish(ticket: Ticket, claim: { readonly succeeded: boolean; readonly header: Header } | undefined): void {
     if (claim !== undefined) {
-      if (this.revision < claim.header.revision) this.set(ticket, false);
+      if (this.revision <= claim.header.revision) this.set(ticket, false);
       this.spread = claim.succeeded ? Math.max(1, this.spread * 0.85) : Math.min(spreadMax, this.spread * 4);
     }
     this.reserved.delete(ticket);

@@ -89,6 +89,8 @@ function gaveUp(): EtcdError {
 class Worker<T> {
   private readonly crew: Crew<T>;
   private lease: Lease | undefined;
+  /** The value of `window.loads` when the lease was requested. */
+  private leaseLoads = 0;
 
   constructor(crew: Crew<T>) {
     this.crew = crew;
@@ -96,7 +98,7 @@ class Worker<T> {
 
   /** Rejects with an error that a retry cannot fix. */
   async run(): Promise<void> {
-    const { scope } = this.crew;
+    const { scope, window } = this.crew;
     try {
       while (!scope.signal.aborted) {
         try {
@@ -109,7 +111,8 @@ class Worker<T> {
           if (!isLeaseGone) scope.reportWait(error);
           await scope.sleep(pauseAfterErrorMs);
         }
-        if (this.lease?.signal.aborted === true) await this.endLease();
+        // A restore can bring back a claim of this lease, which would then block its job for as long as this worker runs.
+        if (this.lease?.signal.aborted === true || this.leaseLoads !== window.loads) await this.endLease();
       }
     } finally {
       await this.endLease();
@@ -125,6 +128,7 @@ class Worker<T> {
       await untilUnreserved(scope.signal);
       if (scope.signal.aborted) return;
       if (this.lease?.signal.aborted === true) await this.endLease();
+      if (this.lease === undefined) this.leaseLoads = window.loads;
       this.lease ??= (await awaitSession(textView(store.kv), { ttl }, scope)).lease;
       result = await claim(store, ticket, this.lease);
     } finally {
