@@ -55,10 +55,12 @@ onTargets("queue", (fixture) => {
 
   it("gives each job of a long queue to one of many workers", async () => {
     const queue = createQueue<number>(fixture.client.namespace(`${fixture.name()}/`), "q");
-    await mapConcurrently(numbers(2_100), (at) => queue.add(at));
+    await mapConcurrently(numbers(2_099), (at) => queue.add(at));
     const seen: number[] = [];
     const all = new AbortController();
-    const handler = ({ data }: Job<number>) => seen.push(data) === 2_100 && all.abort();
+    // The last job is added while the workers compete for the backlog.
+    const handler = ({ data }: Job<number>) =>
+      seen.push(data) === 1_000 ? queue.add(2_099) : seen.length === 2_100 && all.abort();
     const workers = numbers(3).map(() => start(queue, handler, { concurrency: 20 }));
     await aborted(all.signal);
     await drained(queue);

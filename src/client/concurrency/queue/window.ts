@@ -3,6 +3,7 @@
  * neither its memory nor the cost of a claim depends on the length of the queue. The view may lag: only a claim's transaction decides.
  */
 import { onAbort, sleep } from "../../../base/async/abort.js";
+import { after } from "../../../base/async/timers.js";
 import { type Bytes, type Header, isEtcdError, isHistoryGone, type WatchEvent } from "../../index.js";
 import type { WaitScope } from "../wait-scope.js";
 import { positionLength, type QueueStore, type Ticket } from "./store.js";
@@ -11,6 +12,11 @@ import { positionLength, type QueueStore, type Ticket } from "./store.js";
 const pageKeys = 2_000;
 const spreadMax = 500;
 const pauseMsMax = 100;
+/**
+ * With this spread, backlog and number of events in a second, many processes are working off a backlog, and their watches cost more than the
+ * jobs. The view then follows only the deletions, which halves that cost, and is read again after `msMax` to find the jobs that were added.
+ */
+const crowded = { spread: 16, jobs: 100, events: 200, msMax: 10_000 } as const;
 
 export class Window {
   /** Counts how often the view was read from the start. Each time, the store may have been restored from a backup. */
@@ -33,7 +39,6 @@ export class Window {
 
   /** Keeps the view current until `scope` aborts. Always rejects. */
   async follow(scope: WaitScope): Promise<never> {
-    const { kv, index } = this.store;
     onAbort(scope.signal, () => this.idle.splice(0).forEach((wake) => wake()));
     for (;;) {
       try {
@@ -41,12 +46,15 @@ export class Window {
         await this.fill(scope);
         this.loads++;
         for (const wake of this.idle.splice(0)) wake();
-        const options = { from: this.revision + 1n, ...scope.watchOptions };
-        for await (const { events, revision } of kv.watch({ prefix: index }, options)) {
-          for (const event of events) this.apply(event);
-          this.revision = revision;
-          await this.fill(scope);
-        }
+        let second = { endMs: 0, events: 0 };
+        await this.watchUntil(scope, undefined, (count) => {
+          if (performance.now() > second.endMs) second = { endMs: performance.now() + 1_000, events: 0 };
+          second.events += count;
+          return (
+            second.events >= crowded.events && this.spread >= crowded.spread && this.available.length >= crowded.jobs
+          );
+        });
+        await this.watchUntil(scope, "delete", () => this.available.length < crowded.jobs / 2);
       } catch (error) {
         if (isEtcdError(error, "TimedOut")) scope.reportWait(error);
         else if (!isHistoryGone(error)) throw error;
@@ -84,6 +92,27 @@ export class Window {
     }
     this.reserved.delete(ticket);
     this.idle.shift()?.();
+  }
+
+  /** Applies the changes until `isDone`, which gets the number of new events, returns true. */
+  private async watchUntil(
+    scope: WaitScope,
+    only: "delete" | undefined,
+    isDone: (count: number) => boolean,
+  ): Promise<void> {
+    const { kv, index } = this.store;
+    await using watch = kv.watch({ prefix: index }, { from: this.revision + 1n, only, ...scope.watchOptions });
+    const timer = only && after(crowded.msMax, () => void watch.close());
+    try {
+      for await (const { events, revision } of watch) {
+        for (const event of events) this.apply(event);
+        this.revision = revision;
+        await this.fill(scope);
+        if (isDone(events.length)) return;
+      }
+    } finally {
+      timer?.cancel();
+    }
   }
 
   private apply(event: WatchEvent<Bytes>): void {
