@@ -5,7 +5,8 @@
 import { AlarmRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Code, fenceNoticeId, fenceNoticeMs, isFence, isMoved, successorLeaseId } from "../../../proto/status.js";
 import { sleep } from "../../base/async/abort.js";
-import { toError } from "../../base/error-values.js";
+import { isError, toError } from "../../base/error-values.js";
+import { statusName } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import {
   type Connection,
@@ -32,8 +33,12 @@ export type Finding = "open" | "alarm" | "fenced" | "moved" | "foreign" | "refus
 
 const unmoved: readonly Finding[] = ["open", "alarm", "fenced"];
 const noticeRequest = { ID: fenceNoticeId, keys: false };
-/** Some proxies serve reads, but no lease calls. */
-const noLookupCodes: readonly number[] = [Code.UNIMPLEMENTED, Code.PERMISSION_DENIED];
+
+/** Some proxies and partial implementations of the API serve reads, but no lease calls. Their errors are not among etcd's. */
+function servesNoLookups({ grpcStatus, message }: TransportError): boolean {
+  if (grpcStatus === Code.UNKNOWN) return statusName(message) === undefined;
+  return grpcStatus === Code.UNIMPLEMENTED || grpcStatus === Code.PERMISSION_DENIED;
+}
 
 /** The intervals at which an active client looks for a fence: normally, once it has found one, and after a rejected request. */
 const pollMs = { open: 2_000, fenced: 500, rejected: 30_000 } as const;
@@ -119,11 +124,10 @@ export class MoveFollower {
   private async checkNotice(endpoint: Endpoint, connection: Connection, wire: WireCall, untilMs: number) {
     const call = { ...wire, signal: this.parts.closing };
     const notice = await connection.unary(leaseMethods.leaseTimeToLive, noticeRequest, call).catch(toError);
-    const isUnavailable = notice instanceof TransportError && noLookupCodes.includes(notice.grpcStatus);
-    if (notice instanceof Error && !isUnavailable)
-      return notice instanceof TransportError ? notice : interrupted(notice.message);
-    if (notice instanceof Error || notice.grantedTTL <= 0n) {
-      if (notice instanceof Error || this.isOwn(notice.header?.clusterId)) this.trustedUntilMs = untilMs;
+    if (isError(notice) && !(notice instanceof TransportError)) return interrupted(notice.message);
+    if (isError(notice) && !servesNoLookups(notice)) return notice;
+    if (isError(notice) || notice.grantedTTL <= 0n) {
+      if (isError(notice) || this.isOwn(notice.header?.clusterId)) this.trustedUntilMs = untilMs;
       return undefined;
     }
     const finding = (await this.look()).get(endpoint) ?? "unknown";

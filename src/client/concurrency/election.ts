@@ -19,19 +19,20 @@ import {
 import { acquire, Claim, LockLostError, type ReportingLockOptions } from "./claim.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
 import { isOfQueue, oldestClaim, scanClaims, waitInQueue } from "./wait-queue.js";
-import { allUnder, keyIdentity, keyToString, keyUnder, textView } from "./wait-scope.js";
+import { allUnder, keyIdentity, keyToString, keyUnder, knownLockOptions, textView } from "./wait-scope.js";
 
 /**
  * Waits until this candidate is the leader. The wait continues through outages of any length. It fails if the caller passed the `lease`
  * option and that lease is lost. Observers see `value` as soon as the candidate is elected.
  */
-export function campaign(
+export async function campaign(
   client: Kv<unknown>,
   election: Name,
   value: string,
   options: LockOptions = {},
 ): Promise<Leadership> {
-  return campaignIn(textView(client), election, value, options);
+  knownLockOptions.check(options);
+  return await campaignIn(textView(client), election, value, options);
 }
 
 /** Like `campaign`, but also accepts a value that is not UTF-8, for `litectl elect`. */

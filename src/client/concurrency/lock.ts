@@ -23,8 +23,9 @@ import { oldestClaim, type WaitQueue, waitInQueue } from "./wait-queue.js";
 import { allUnder, keyToString, keyUnder, knownLockOptions, textView, WaitScope } from "./wait-scope.js";
 
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
-export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  return claimLock(textView(client), name, options);
+export async function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
+  knownLockOptions.check(options);
+  return await claimLock(textView(client), name, options);
 }
 
 /** Like `lock`, but returns the claim, from which `litectl lock` reads `acquiredRevision`. */

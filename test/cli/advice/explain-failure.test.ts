@@ -432,7 +432,7 @@ describe("without a terminal", () => {
   });
 
   // These commands take any number of arguments.
-  const variadic = ["cert create", "lock", "utl status"];
+  const variadic = ["cert create", "lock", "queue discard", "queue retry", "utl status"];
   it.each(
     commands.filter(({ path }) => !variadic.includes(path.join(" "))).map((one) => [one.path.join(" "), one] as const),
   )("%s refuses a surplus argument before it connects", async (_, { path, load }) => {
