@@ -124,8 +124,10 @@ async function readQueue(
   const { revision } = result.header;
   const isComplete = (permits === 1 || !older.more) && !older.kvs.some((kv) => isOfQueue(kv, name));
   if (isComplete) return { older: older.kvs, revision };
-  // Keys ahead can only disappear, so a later revision serves as well. The claim's own watch reports its loss.
+  // Keys ahead can only disappear, so a later revision serves as well, if the claim's key still exists after it.
   const scanned = await scope.callWithRetry((call) => scanClaims(client, name, ahead, { ...call, keysOnly: true }));
+  const current = await scope.callWithRetry((call) => client.get(claim.keyBytes, call));
+  if (current?.createRevision !== claim.fencingToken) claim.lose("deleted");
   const all = scanned.kvs.filter(({ createRevision }) => createRevision < claim.fencingToken).toReversed();
   return { older: permits === 1 ? all.slice(0, 1) : all, revision: scanned.revision };
 }

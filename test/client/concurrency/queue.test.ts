@@ -16,7 +16,7 @@ import {
   semaphore,
   tryLock,
 } from "../../../src/client/concurrency/index.js";
-import { cmp, createClient, op, utf8 } from "../../../src/client/index.js";
+import { bytes, cmp, createClient, op, utf8 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { type Fixture, onTargets } from "./on-targets.js";
 import { counts, drained, numbers, soon, start } from "./queue-workers.js";
@@ -259,6 +259,7 @@ onTargets("queue", (fixture) => {
     const { client } = fixture;
     const name = fixture.name();
     const queue = createQueue(client, name + suffix);
+    await createQueue(client, name + suffix, { codec: bytes }).add(Uint8Array.of(0xff), { id: "0 no text" });
     await Promise.all([queue.add(1), queue.add(2, { delaySeconds: 600 })]);
     for (const take of [lock, readLock, tryLock, (kv: typeof client, key: string) => semaphore(kv, key, 2)]) {
       const held = (await take(client, name)) ?? expect.unreachable();
@@ -270,7 +271,7 @@ onTargets("queue", (fixture) => {
     }
     const observed = observeLeader(client, name);
     expect([(await observed.next()).value, await leader(client, name)]).toEqual([undefined, undefined]);
-    await queue.add(4);
+    await createQueue(client, name + suffix, { codec: bytes }).add(Uint8Array.of(0xff));
     await using _ = await campaign(client, name, "me");
     expect([(await observed.next()).value?.value, (await leader(client, name))?.value]).toEqual(["me", "me"]);
     await observed.return(undefined);
